@@ -126,6 +126,18 @@ impl Store {
         })
     }
 
+    /// Returns whether a file can be read. Without the right to list, S3 denies the read of a missing file.
+    pub(super) async fn has(&self, name: &str) -> Result<bool> {
+        match self {
+            Self::Directory(directory) => Ok(directory.join(name).try_exists()?),
+            Self::Bucket { objects, .. } => match objects.head(&key(name)?).await {
+                Ok(_) => Ok(true),
+                Err(object_store::Error::NotFound { .. } | object_store::Error::PermissionDenied { .. }) => Ok(false),
+                Err(error) => Err(flatten(error)),
+            },
+        }
+    }
+
     /// Starts a file that does not exist yet. In a file system, only its owner can read it.
     pub(super) async fn create(&self, name: &str) -> Result<Upload> {
         match self {
@@ -186,6 +198,16 @@ impl Store {
             Self::Directory(directory) => Ok(std::fs::remove_file(directory.join(name))?),
             Self::Bucket { objects, .. } => objects.delete(&key(name)?).await.map_err(flatten),
         }
+    }
+}
+
+/// Returns whether the storage does not allow a request, as opposed to failing at it.
+pub(super) fn is_denial(error: &anyhow::Error) -> bool {
+    use ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+    match error.downcast_ref::<std::io::Error>() {
+        Some(error) => matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | StorageFull | QuotaExceeded),
+        // Not every object store gives a failed listing a type, but all their messages have the status.
+        None => ["401 Unauthorized", "403 Forbidden", "405 Method"].iter().any(|it| error.to_string().contains(it)),
     }
 }
 

@@ -4,11 +4,9 @@ use anyhow::{Context as _, Result, ensure};
 use coterie_core::timeline::Timeline;
 
 use super::names;
-use super::store::Store;
+use super::store::{Store, is_denial};
 
-#[derive(Debug, thiserror::Error)]
-#[error("another restore has claimed it meanwhile; repeat the restore, without a timeline or with a higher one")]
-struct RivalClaim;
+const TRIAL_ADVICE: &str = "declare a trial (--trial, or `trial: true`)";
 
 /// Marks a running cluster's timeline as used, in case its restore could not, or the file is lost.
 pub(super) async fn record(store: &Store, timeline: Timeline, cluster_id: &str) -> Result<()> {
@@ -31,8 +29,9 @@ pub(super) async fn claim_next(store: &mut Store, min: Timeline, cluster_id: &st
 }
 
 /// Records the user's timeline, and fails if the directory shows that it is used. Returns a warning if the storage
-/// does not take the record: read-only storage must not prevent a restore.
+/// denies the listing or the record: read-only storage must not prevent a restore.
 pub(super) async fn claim_given(store: &mut Store, timeline: Timeline, cluster_id: &str) -> Result<Option<String>> {
+    let (marker, own_claim) = (names::timeline(timeline), names::timeline_claim(timeline, cluster_id));
     let claimed = match store.list().await {
         Ok(files) => {
             let free = names::free_timeline(files.keys(), cluster_id);
@@ -40,21 +39,38 @@ pub(super) async fn claim_given(store: &mut Store, timeline: Timeline, cluster_i
             ensure!(
                 timeline >= free,
                 "timeline: is {timeline}, but the files `timeline-*` beside the backup show that a restore has reached it, \
-                 so terms and tokens would repeat; give at least {free}, omit it, or declare a trial (--trial, or `trial: true`)"
+                 so terms and tokens would repeat; give at least {free}, omit it, or {TRIAL_ADVICE}"
             );
-            store.write(async |store| claim(store, timeline, cluster_id).await).await
+            store.write(async |store| claim(store, timeline, cluster_id).await).await.map(|()| None)
         }
-        Err(error) => Err(error),
+        Err(error) if is_denial(&error) => {
+            ensure!(
+                !store.has(&marker).await? || store.has(&own_claim).await?,
+                "timeline: is {timeline}, but the file `{marker}` beside the backup shows that a restore has used it, so \
+                 terms and tokens would repeat; give a higher one, or {TRIAL_ADVICE}"
+            );
+            let write = async |store: &Store| {
+                store.create_marker(&own_claim).await?;
+                store.create_marker(&marker).await
+            };
+            let warning = format!(
+                "timeline {timeline} is recorded, but an earlier restore may have used a higher one; grant the right to \
+                 list the backup's directory ({error:#})"
+            );
+            store.write(write).await.map(|()| Some(warning))
+        }
+        Err(error) => {
+            return Err(error.context(format!("list the used timelines (repeat the restore, or {TRIAL_ADVICE})")));
+        }
     };
 
     match claimed {
-        Ok(()) => Ok(None),
-        Err(error) if error.is::<RivalClaim>() => Err(error.context(format!("timeline {timeline}"))),
-        Err(error) => Ok(Some(format!(
+        Err(error) if is_denial(&error) => Ok(Some(format!(
             "timeline {timeline} is not recorded, so another restore with it would repeat terms and tokens; remove it from \
              your manifests and scripts, and create the empty file {} ({error:#})",
-            store.path(&names::timeline(timeline))
+            store.path(&marker)
         ))),
+        claimed => claimed.with_context(|| format!("record timeline {timeline}")),
     }
 }
 
@@ -74,7 +90,10 @@ async fn claim(store: &Store, timeline: Timeline, cluster_id: &str) -> Result<()
 
     let files = store.list().await?;
     ensure!(files.contains_key(&claim), "the storage does not list a file that it has just stored");
-    ensure!(names::free_timeline(files.keys(), cluster_id) <= timeline, RivalClaim);
+    ensure!(
+        names::free_timeline(files.keys(), cluster_id) <= timeline,
+        "another restore has claimed it meanwhile; repeat the restore, without a timeline or with a higher one"
+    );
 
     // Earlier releases read only this name.
     store.create_marker(&names::timeline(timeline)).await

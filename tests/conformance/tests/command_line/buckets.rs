@@ -221,8 +221,10 @@ fn a_given_timeline_that_cannot_be_recorded_is_a_warning_unless_a_rival_has_it()
     run(async {
         let restore = "coterie restore s3://b/a.backup --timeline 3 --summary-file summary";
         let restore = format!("coterie backup s3://b/a.backup && {restore}");
-        for denied in ["put /b/timeline", "list-type"] {
-            let bucket = Bucket::start(move |head, _| head.contains(denied).then_some(Fault::Status(403, "Denied")));
+        for denied in [&["put /b/timeline"][..], &["/b/timeline", "list-type"]] {
+            let bucket = Bucket::start(move |head, _| {
+                denied.iter().any(|it| head.contains(it)).then_some(Fault::Status(403, "Denied"))
+            });
             prints(&bucket, 0, &format!("{restore} 2>/dev/null && cat summary"), "timeline 3 is not recorded").await;
         }
 
@@ -246,5 +248,21 @@ fn what_no_retry_can_mend_fails_at_once_and_a_signal_ends_the_retries() {
             .await;
         let interrupted = "mkfifo log; coterie backup s3://b 2>log & { read -r line; kill $!; cat; } <log; wait $!";
         prints(&bucket, 1, interrupted, "a signal interrupted it").await;
+    });
+}
+
+#[test]
+fn a_given_timeline_is_not_reused_because_a_request_fails() {
+    run(async {
+        let restore = "coterie restore s3://b/a.backup --timeline 3";
+        let first = format!("coterie backup s3://b/a.backup && {restore}");
+        for (failing, step) in [("list-type", "list the used timelines"), ("put /b/timeline", "record timeline 3")] {
+            let bucket = Bucket::start(move |head, _| head.contains(failing).then_some(Fault::Status(400, "Broken")));
+            prints(&bucket, 1, &first, step).await;
+        }
+
+        let unlisted = Bucket::start(|head, _| head.contains("list-type").then_some(Fault::Status(403, "Denied")));
+        prints(&unlisted, 0, &first, "timeline 3 is recorded, but").await;
+        prints(&unlisted, 1, restore, "a restore has used it").await;
     });
 }
