@@ -71,10 +71,13 @@ fn the_plugin_shows_a_team_its_status_and_leaders_through_a_pod_that_has_rights(
         terminal.exits(0, "install script kubectl && coterie group secret --create --partition-group production").await;
         let kubectl = async |status, line: &str| terminal.exits(status, &format!("PATH=$PWD:$PATH; {line}")).await;
 
-        let status = kubectl(0, "kubectl coterie status -n staging").await;
+        let page = include_str!("../../../../docs/guides/self-service.md");
+        let commands: Vec<_> = page.lines().filter(|line| line.starts_with("kubectl ")).collect();
+        let [show_status, show_leaders] = commands[..] else { panic!("the page has other commands: {commands:?}") };
+        let status = kubectl(0, show_status).await;
         let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words.contains("staging names 1 1000") && !words.contains("production names"), "{status}");
-        let groups = kubectl(0, "kubectl coterie leader -n staging").await;
+        let groups = kubectl(0, show_leaders).await;
         assert!(groups.contains("workers") && !groups.contains("secret"), "{groups}");
         let named = "kubectl coterie leader shared -n staging --group workers --partition-group staging";
         assert_eq!(kubectl(0, named).await, leader);
