@@ -344,3 +344,53 @@ fn a_member_without_a_vote_follows_the_client_sidecars_and_lists_them_unless_ask
         assert_eq!(listed(true).await, ["member-1", "member-2", "member-3", "member-4"]);
     });
 }
+
+#[test]
+fn a_move_to_a_member_that_has_died_is_cancelled_and_the_partition_moves_elsewhere() {
+    run(async {
+        for protocol in ["raft", "primary-backup"] {
+            let cluster = start_spreading_cluster(&[]).await;
+            let admin = cluster.access(0).connect().await.expect("connect");
+            let place_on = async |member: &str| {
+                let (name, r#type, members) = ("data".to_owned(), protocol.to_owned(), vec![member.to_owned()]);
+                let spec =
+                    PartitionGroupSpec { name, r#type, partitions: 1, replicas: 1, members, ..Default::default() };
+                eventually("the group is applied", || async {
+                    admin.clone().apply_partition_group(spec.clone()).await.map_err(|status| status.to_string())
+                })
+                .await;
+            };
+            let settles_on = async |member: &str| {
+                eventually(&format!("the partition is on {member}"), || async {
+                    let counts = replica_counts(&cluster, 0).await?;
+                    if counts.contains_key(member) { Ok(()) } else { Err(format!("{counts:?}")) }
+                })
+                .await;
+            };
+            let is_logged = |text: &str| (0..3).any(|index| cluster.logs(index).contains(text));
+            place_on("member-1").await;
+            settles_on("member-1").await;
+            grpc(&cluster, 0).in_partition_group("data").create("kept", None).await.expect("create");
+
+            // A paused member counts as reachable for a moment, in which the move begins.
+            let fourth = add_members(&cluster, &["member-4"]).await[0];
+            cluster.pause(fourth).expect("pause");
+            place_on("member-4").await;
+            eventually("the move begins", || async {
+                is_logged("replica move recorded").then_some(()).ok_or(String::new())
+            })
+            .await;
+
+            place_on("member-2").await;
+            while !is_logged("replica move cancelled") {
+                tokio::time::sleep(Duration::from_millis(100)).await; // waits for a condition
+            }
+            settles_on("member-2").await;
+
+            cluster.resume(fourth).expect("resume");
+            place_on("member-4").await;
+            settles_on("member-4").await;
+            grpc(&cluster, 0).in_partition_group("data").get("kept").await.expect("the data has moved along");
+        }
+    });
+}
