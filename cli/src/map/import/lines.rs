@@ -175,6 +175,11 @@ impl de::Visitor<'_> for MillisecondsVisitor {
         Ok(number)
     }
 
+    /// pandas writes whole numbers with a point if their column has gaps.
+    fn visit_f64<E: de::Error>(self, number: f64) -> Result<u64, E> {
+        number.to_string().parse().map_err(|_| E::invalid_value(Unexpected::Float(number), &self))
+    }
+
     fn visit_str<E: de::Error>(self, text: &str) -> Result<u64, E> {
         text.trim().parse().map_err(|_| E::invalid_value(Unexpected::Str(text), &self))
     }
@@ -186,7 +191,7 @@ mod tests {
 
     #[tokio::test]
     async fn lines_are_read_as_editors_save_them() {
-        let file = "\u{feff}{\"key\":\"a\",\"text\":\"é\"}\r\n\r\n \t\n\u{feff} {\"ttl_ms\": 500, \"value\": \"w6k=\", \"key\": \"b\"}";
+        let file = "\u{feff}{\"key\":\"a\",\"text\":\"é\"}\r\n\r\n \t\n\u{feff} {\"ttl_ms\": 500.0, \"value\": \"w6k=\", \"key\": \"b\"}";
         let mut reader = EntryReader::new(file.as_bytes());
         for expected in [(1, "a", Expiration::Never), (4, "b", Expiration::After(Duration::from_millis(500)))] {
             let line = reader.next_entry().await.unwrap().unwrap();
@@ -214,6 +219,7 @@ mod tests {
             (&large, "value: has 1048577 bytes"),
             (r#"{"key":"k","text":"","ttl":500}"#, "ttl: unknown field"),
             (r#"{"key":"k","text":"","ttl_ms":"1,000"}"#, "ttl_ms: invalid value"),
+            (r#"{"key":"k","text":"","ttl_ms":500.5}"#, "ttl_ms: invalid value"),
             (r#"{"key":"k","text":"","ttl_ms":60}"#, "ttl_ms: is 60"),
             (r#"{"key":"k","text":"","expires_ms":1900000000}"#, "expires_ms: is 19"),
             (r#"{"key":"k","text":"","expires_ms":18446744073709551615}"#, "expires_ms: is 18"),
