@@ -140,7 +140,7 @@ struct Candidate {
 impl Candidate {
     async fn run(&self, membership: &mut Option<Member>, shutdown: &mut Signals) -> anyhow::Result<u8> {
         let Args { group, no_wait, skip_status, .. } = &self.args;
-        let action = format!("join group {group}");
+        let action = format!("join group {group:?}");
         loop {
             let term = tokio::select! {
                 biased;
@@ -167,10 +167,10 @@ impl Candidate {
                 }
                 Some(Interruption::Shutdown(_)) => return Ok(status),
                 Some(Interruption::Release) => {
-                    log(format_args!("asked to release {group} in term {term}; stopped the command"));
+                    log(format_args!("asked to release {group:?} in term {term}; stopped the command"));
                 }
                 Some(Interruption::Lost) => {
-                    log(format_args!("lost leadership of {group} in term {term}; killed the command"));
+                    log(format_args!("lost leadership of {group:?} in term {term}; killed the command"));
                 }
             }
 
@@ -207,7 +207,7 @@ impl Candidate {
             if self.args.no_wait
                 && let Some(leader) = self.group.leader().await?.filter(|leader| leader.id != member.id())
             {
-                log(format_args!("skipped: member {} on {} leads {}", leader.id, leader.sidecar, self.args.group));
+                log(format_args!("skipped: member {} on {:?} leads {:?}", leader.id, leader.sidecar, self.args.group));
                 return Ok(Election::Skipped { status: 0 });
             }
             if leadership.changed().await.is_err() {
@@ -223,7 +223,10 @@ impl Candidate {
             return Ok(None);
         };
         let hint = if run.status == 0 { "" } else { "; --retry-failed repeats it" };
-        log(format_args!("skipped: run {} finished on {} with status {}{hint}", record.key, run.sidecar, run.status));
+        log(format_args!(
+            "skipped: run {:?} finished on {:?} with status {}{hint}",
+            record.key, run.sidecar, run.status
+        ));
         Ok(Some(run.status))
     }
 
@@ -240,7 +243,7 @@ impl Candidate {
             () = deadline => Err(anyhow::anyhow!("the cluster is unavailable")),
         };
         if let Err(error) = written {
-            log(format_args!("run {} finished but is not recorded, so it may be repeated: {error:#}", record.key));
+            log(format_args!("run {:?} finished but is not recorded, so it may be repeated: {error:#}", record.key));
         }
     }
 

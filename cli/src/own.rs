@@ -116,7 +116,7 @@ fn logger(group: String) -> impl Fn(Option<&Shard>, &HandlerError) {
         if let Some(shard) = shard {
             log(format_args!("shard {}: {error}", shard.index()));
         } else if logged.lock().is_ok_and(|mut logged| logged.replace(error.clone()).as_ref() != Some(error)) {
-            log(format_args!("join group {group}: {error}; retrying"));
+            log(format_args!("join group {group:?}: {error}; retrying"));
         }
     }
 }

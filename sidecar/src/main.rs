@@ -21,6 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
 mod dev;
+mod log_fields;
 
 // Operations allocate and free in batches, which overflow the small caches of glibc's allocator
 // (docs/design/transport.md).
@@ -248,7 +249,7 @@ fn start_logging(level: &str, format: &str) -> anyhow::Result<()> {
     if format == "json" {
         subscriber.json().init();
     } else {
-        subscriber.init();
+        subscriber.fmt_fields(log_fields::QuotedFields).init();
     }
     if let Some(error) = error {
         tracing::warn!(%error, "unknown log level in --log or COTERIE_LOG, using {}", log_level::DEFAULT);

@@ -223,3 +223,11 @@ async def test_writes_are_applied_once_across_a_failover(world: World, here: Cli
     assert sorted(await asyncio.gather(*applied)) == list(range(1, count + 1))
     assert sorted(await asyncio.gather(*in_flight)) == list(range(count + 1, 2 * count + 1))
     assert await counter.get() == 2 * count
+
+
+async def test_a_name_adds_no_field_to_the_log_line_of_a_loss(world: World, name: str) -> None:
+    client, proxy = await world.proxied()
+    guard = await client.lock(f'{name}" token=7').acquire()
+    proxy.reset()
+    await guard.lost()
+    await client.driver.logged(f'"{name}\\" token=7"')

@@ -40,7 +40,7 @@ pub(crate) async fn read_map(
         }
         several => bail!("the partition groups {} each have a map `{map}`; give --partition-group", several.join(", ")),
     };
-    log(format_args!("reading `{map}` of the partition group {chosen}"));
+    log(format_args!("reading {map:?} of the partition group {chosen:?}"));
 
     scan_map(
         store.open(&name).await?,

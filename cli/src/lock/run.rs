@@ -114,7 +114,7 @@ pub(super) async fn run(client: &Client, partition_group: &str, args: Args) -> a
         granted = Grant::acquire(client, partition_group, &args) => granted?,
     };
     let Some(grant) = granted else {
-        log(format_args!("skipped: lock {lock} is held"));
+        log(format_args!("skipped: lock {lock:?} is held"));
         return Ok(args.skip_status);
     };
 
@@ -130,7 +130,7 @@ pub(super) async fn run(client: &Client, partition_group: &str, args: Args) -> a
     }
 
     let lost = async || {
-        log(format_args!("lost lock {lock}: {}; killing the command", grant.lost().await));
+        log(format_args!("lost lock {lock:?}: {}; killing the command", grant.lost().await));
         Interruption::Lost
     };
     let (status, interruption) = supervised::run(command, || grant.valid_for(), &mut shutdown, lost).await?;
@@ -138,7 +138,9 @@ pub(super) async fn run(client: &Client, partition_group: &str, args: Args) -> a
     let is_lost = matches!(interruption, Some(Interruption::Lost)) && grant.valid_for().is_zero();
     // After any other failure, the lock ends with the connection.
     if !is_lost && grant.release().await.is_err_and(|error| error.code() == "token_unknown") {
-        log(format_args!("lost lock {lock} before its release; the command may have overlapped with the next holder"));
+        log(format_args!(
+            "lost lock {lock:?} before its release; the command may have overlapped with the next holder"
+        ));
     }
     Ok(status)
 }

@@ -156,7 +156,7 @@ impl Importer {
                 Ok(LineOutcome::Conflicting) => {
                     self.counts.conflicting += 1;
                     if self.counts.conflicting <= NAMED_CONFLICTS_MAX {
-                        log(format_args!("line {number}: `{key}` exists with another value"));
+                        log(format_args!("line {number}: {key:?} exists with another value"));
                     }
                 }
                 Err(error) => result = result.and(Err(error.context(format!("write line {number}")))),

@@ -3,6 +3,11 @@ export interface Logger {
   warn(message: string): void;
 }
 
+/** Quotes a name or other text, so that it adds no field and no line to the log. */
+export function quoted(text: string): string {
+  return JSON.stringify(text);
+}
+
 /** Records the requests of a client. `@coterie/client/otel` has one for OpenTelemetry. */
 export interface Tracer {
   /** Starts the span of a request to `Service/Method`, if the caller is inside a trace. */

@@ -185,7 +185,7 @@ testWithSidecar(
     );
     await until(() => started.slice(0, 4).every(({ aborted }) => aborted), true);
     await until(async () => (await queue.get()).consumers, 0);
-    const claims = losses(log).map((line) => /(\w+) lost .* cause=.*blocked for \d+ ms$/.exec(line)?.[1] ?? line);
+    const claims = losses(log).map((line) => /(\w+) lost .* cause=.*blocked for \d+ ms"$/.exec(line)?.[1] ?? line);
     assert.deepEqual(claims.sort(), ["leadership", "lock", "shards", "task"]);
 
     steps.emit("return");

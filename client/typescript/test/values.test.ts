@@ -123,7 +123,7 @@ testWithSidecar("a worker uses its codecs, and a value that fails validation is 
   assert.deepEqual(await group.queue("bytes").typed(codecs).call("ff00"), Buffer.of(255, 0));
   assert.equal(String(await (await group.queue("double").submit("\ufeff 21\r\n")).end()), "42");
   await assert.rejects(group.queue("double").typed().call("21"), { code: "task_failed", message: /no number/ });
-  assert.match(log.join(), /dead letter queue=double/);
+  assert.match(log.join(), /dead letter queue="double"/);
 });
 
 test("the socket of the environment comes before its endpoint", () => {

@@ -41,7 +41,7 @@ pub(crate) fn report(env: &Env, partition: &PartitionId, machine: &Machine, even
                 }
             }
             GroupEvent::Left { member, reason: LeaveReason::Evicted(reason) } => {
-                tracing::info!(group, partition_group, member = member.0, ?reason, "group member evicted");
+                tracing::info!(group, partition_group, member = member.0, reason, "group member evicted");
             }
             _ => {}
         }

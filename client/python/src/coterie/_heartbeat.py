@@ -14,6 +14,7 @@ from coterie._connection import Connection
 from coterie._consumer import Task
 from coterie._error import Error
 from coterie._http2 import Call
+from coterie._log import quoted
 from coterie._monitor import CALL_TIMEOUT, ENDED_BY_SIDECAR, LossLog
 from coterie._run import Run
 from coterie.v1 import coterie_pb2 as v1
@@ -75,7 +76,7 @@ class Heartbeat:
     def _lose(self, hold: Hold, *, may_be_held: bool = False) -> None:
         if hold.run.cancel():
             hold.is_lost, hold.may_be_held = True, may_be_held
-            event = f"task lost queue={hold.task._queue.name} task={hold.task.id}"
+            event = f"task lost queue={quoted(hold.task._queue.name)} task={hold.task.id}"
             self._losses.warn(event, hold.stream, ENDED_BY_SIDECAR)
 
     def close(self) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -19,6 +18,7 @@ from coterie._error import TASK_LOST, Error
 from coterie._fence import Fence
 from coterie._handle import GroupPart
 from coterie._heartbeat import Hold, Settlement
+from coterie._log import log, quoted
 from coterie._retry import CALL_BACKOFF, RetryPolicy
 
 T = TypeVar("T")
@@ -26,8 +26,6 @@ R = TypeVar("R")
 
 REASON_BYTES_MAX = 253
 """The longest reason of a dead letter that a sidecar accepts."""
-
-log = logging.getLogger("coterie")
 
 
 class PermanentError(Exception):
@@ -80,7 +78,9 @@ class TaskHandler(Generic[T, R]):
         try:
             await _through_outage(settlement)
         except Error as error:
-            log.warning("settlement failed queue=%s task=%d error=%s", self.queue.name, hold.task.id, error)
+            log.warning(
+                "settlement failed queue=%s task=%d error=%s", quoted(self.queue.name), hold.task.id, quoted(error)
+            )
             if error.code not in TASK_LOST:
                 # Only the end of the stream frees the task and its credit. The consumer registers again.
                 hold.stream.cancel()
@@ -96,7 +96,7 @@ class TaskHandler(Generic[T, R]):
             return task.requeue if hold.is_lost and hold.stream.is_open() else None
 
         message = "handler failed queue=%s task=%d attempt=%d"
-        log.warning(message, self.queue.name, task.id, task.attempt, exc_info=error)
+        log.warning(message, quoted(self.queue.name), task.id, task.attempt, exc_info=error)
         return partial(self._requeue, task, describe(error))
 
     async def call(self, task: Task) -> Settlement:
@@ -104,7 +104,12 @@ class TaskHandler(Generic[T, R]):
         try:
             await _through_outage(task.start)
         except Error as error:
-            log.warning("start rejected, skipping the task queue=%s task=%d error=%s", self.queue.name, task.id, error)
+            log.warning(
+                "start rejected, skipping the task queue=%s task=%d error=%s",
+                quoted(self.queue.name),
+                task.id,
+                quoted(error),
+            )
             # A task that was lost takes up credit until it is settled.
             return task.requeue
 
@@ -154,7 +159,12 @@ class TaskHandler(Generic[T, R]):
             await self._fail(task, reason)
 
     async def _fail(self, task: Task, reason: str) -> None:
-        log.warning("task failed, making it a dead letter queue=%s task=%d reason=%r", self.queue.name, task.id, reason)
+        log.warning(
+            "task failed, making it a dead letter queue=%s task=%d reason=%s",
+            quoted(self.queue.name),
+            task.id,
+            quoted(reason),
+        )
         await task.fail(_dead_letter_reason(reason))
 
 

@@ -9,6 +9,7 @@ from coterie._error import Error, inherited
 from coterie._fence import Fence
 from coterie._handle import Handle
 from coterie._http2 import Call
+from coterie._log import quoted
 from coterie._monitor import ENDED_BY_SIDECAR, NO_QUORUM, LossLog
 from coterie._types import Token
 from coterie.v1 import coterie_pb2 as v1
@@ -86,7 +87,7 @@ class Lease:
     def _lose(self, cause: str = NO_QUORUM) -> None:
         # A lease without validity is being released.
         if self._until and not self._lost.is_set():
-            self._losses.warn(f"lock lost lock={self._lock.name} token={self._token}", self._stream, cause)
+            self._losses.warn(f"lock lost lock={quoted(self._lock.name)} token={self._token}", self._stream, cause)
         self._lost.set()
 
     async def release(self) -> None:

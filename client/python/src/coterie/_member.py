@@ -11,7 +11,6 @@ process was paused, so a push never grants leadership: it only triggers a Self c
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import asynccontextmanager, closing, suppress
@@ -24,6 +23,7 @@ from coterie._connection import Connection
 from coterie._error import Error, inherited
 from coterie._fence import Fence
 from coterie._handle import Handle
+from coterie._log import log, quoted
 from coterie._monitor import (
     CALL_TIMEOUT,
     CONFIRM_INTERVAL_MAX,
@@ -55,8 +55,6 @@ FOLLOWER_INTERVAL = 2.0
 """How often a follower checks its session, in seconds."""
 FAILED_JOIN_PAUSE = 1.0
 """Seconds that `Group.lead` and `Group.own_shards` wait after a failed join."""
-
-log = logging.getLogger("coterie")
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,7 +218,7 @@ class Member:
         self, work: Callable[[Term], Awaitable[T]], term: Term, runs: dict[Run[T], Term]
     ) -> Run[T] | None:
         failed_guards = self._failed_guards
-        run = Run(partial(work, term), log_fields=f"group={self._group} term={term}")
+        run = Run(partial(work, term), log_fields=f"group={quoted(self._group)} term={term}")
         runs[run] = term
         run.task.add_done_callback(lambda _: runs.pop(run))
         self._connection.work.add(run)
@@ -398,7 +396,7 @@ class Member:
 
         is_lost = old.leads and old.term > self._released and not (leads and new.term == old.term)
         if is_lost and cause is not None:
-            event = f"leadership lost group={self._group} term={old.term}"
+            event = f"leadership lost group={quoted(self._group)} term={old.term}"
             self._monitor.losses.warn(event, self._stream.call, RELEASE_TIMED_OUT if old.releasing else cause)
 
         self._monitor.set_validity(new.valid_until if leads else -math.inf)
@@ -448,7 +446,7 @@ async def rejoining(connection: Connection, request: v1.JoinRequest, use: Callab
                 raise
             # A draining sidecar refuses every join until its pod ends.
             if not error.code == last_code == "shutting_down":
-                log.warning("join of %r failed, retrying: %s", request.group, error)
+                log.warning("join of %s failed, retrying: %s", quoted(request.group), quoted(error))
             last_code = error.code
             await asyncio.sleep(FAILED_JOIN_PAUSE)
     raise Error("closed", "the test that joined the group has ended")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -11,6 +10,7 @@ from contextlib import contextmanager, suppress
 from coterie._clock import now
 from coterie._error import Error
 from coterie._http2 import Call
+from coterie._log import log, quoted
 
 CONFIRM_INTERVAL_MAX = 1.0
 """A claim is confirmed three times per validity period, and at least this often."""
@@ -24,8 +24,6 @@ LATE_MIN = 0.25
 NO_QUORUM = "the sidecar has no quorum"
 ENDED_BY_SIDECAR = "the sidecar ended it"
 RELEASE_TIMED_OUT = "the release timeout passed"
-
-log = logging.getLogger("coterie")
 
 
 class LossLog:
@@ -59,7 +57,7 @@ class LossLog:
             cause = "the connection or its stream ended"
         elif now() - self._unanswered_since >= LATE_MIN:
             cause = "the sidecar did not respond"
-        log.warning("%s cause=%r", event, cause)
+        log.warning("%s cause=%s", event, quoted(cause))
 
 
 class Monitor:

@@ -6,7 +6,6 @@ As for a leader, shards are valid from before the SelfShards call that confirmed
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections.abc import Iterable, Mapping
 from contextlib import AsyncExitStack, suppress
@@ -18,6 +17,7 @@ from coterie._clock import now
 from coterie._error import Error
 from coterie._fence import Fence
 from coterie._handle import Handle
+from coterie._log import log, quoted
 from coterie._member import Member, rejoining
 from coterie._message import Message, Messages, Receiver
 from coterie._monitor import (
@@ -47,8 +47,6 @@ SHARDS_MAX = 4_096
 """The most shards that a group can have."""
 START_INTERVAL = 0.05
 """Seconds between two SelfShards calls while runs wait for their start."""
-
-log = logging.getLogger("coterie")
 
 
 @dataclass
@@ -213,7 +211,7 @@ class _OwnedShards:
 
     def _warn(self, indexes: Iterable[int], cause: str) -> None:
         if count := sum(not self._shards[index].is_over() for index in indexes):
-            event = f"shards lost group={self._runner.group.name} count={count}"
+            event = f"shards lost group={quoted(self._runner.group.name)} count={count}"
             self._monitor.losses.warn(event, self._member._stream.call, cause)
 
     def _forget(self, indexes: Iterable[int]) -> None:
@@ -227,7 +225,9 @@ class _OwnedShards:
                 if message.key:
                     spawn(self._deliveries, self._deliver(message, handler))
                 else:
-                    log.warning("message without a key dropped, use send_to_owner group=%s", self._runner.group.name)
+                    log.warning(
+                        "message without a key dropped, use send_to_owner group=%s", quoted(self._runner.group.name)
+                    )
 
     async def _deliver(self, message: Message, handler: ShardHandler) -> None:
         """Starts the handler, or returns the message to its sender, who tries again."""

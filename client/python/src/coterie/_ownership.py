@@ -12,7 +12,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 import weakref
 from collections import deque
@@ -28,6 +27,7 @@ from coterie._clock import now
 from coterie._connection import Connection
 from coterie._error import Error
 from coterie._fence import Fence, revocable
+from coterie._log import log, quoted
 from coterie._message import Message
 from coterie._monitor import RETRY_DELAY
 from coterie._run import Run, all_returned, current_run
@@ -43,8 +43,6 @@ EARLIER_RUN_TIMEOUT = 5.0
 """Seconds that a run waits for the shard's earlier one. It equals the default release timeout."""
 HANDLER_GRACE = 5.0
 """Seconds that running handlers get after their shard's work has failed."""
-
-log = logging.getLogger("coterie")
 
 
 class Shard:
@@ -244,7 +242,7 @@ class Ownership:
         earlier = self._runs.latest.get(self._index, {})
         if await all_returned((run for run in earlier if run.cancellation.is_set()), EARLIER_RUN_TIMEOUT):
             return True
-        log.warning("earlier shard work hangs group=%s shard=%d", self._fence.group, self._index)
+        log.warning("earlier shard work hangs group=%s shard=%d", quoted(self._fence.group), self._index)
         return earlier is not self._unfinished
 
     def _start_work(self) -> Run[object]:
@@ -283,7 +281,9 @@ class Ownership:
             # The end of the event loop cancels all tasks at once.
             has_obeyed = run.task.cancelled() and (run.is_cancelled or self._repeating.cancelling())
             if not has_obeyed and (error := run.error()) is not None:
-                log.warning("shard %s failed group=%s shard=%d", what, self._fence.group, self._index, exc_info=error)
+                log.warning(
+                    "shard %s failed group=%s shard=%d", what, quoted(self._fence.group), self._index, exc_info=error
+                )
 
         run = Run(function)
         run.on_change = on_end

@@ -10,7 +10,6 @@ Any other task that it has created may serve the whole process, as a library's p
 from __future__ import annotations
 
 import asyncio
-import logging
 import types
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import suppress
@@ -19,6 +18,7 @@ from typing import Any, Generic, TypeVar
 
 from coterie import _fork
 from coterie._callback import Raised
+from coterie._log import log
 from coterie._stream import detach
 
 T = TypeVar("T")
@@ -26,7 +26,6 @@ T = TypeVar("T")
 CANCEL_WAIT = 1.0
 """Seconds after which a cancelled function that has not returned counts as hung."""
 
-log = logging.getLogger("coterie")
 
 _enclosing: ContextVar[tuple[Run[Any], ...]] = ContextVar("coterie_runs", default=())
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial
@@ -14,6 +13,7 @@ from typing import Self
 from coterie._callback import Raised, outcome
 from coterie._error import Error
 from coterie._handle import Handle
+from coterie._log import log, quoted
 from coterie._traces import create_untraced_task
 from coterie._types import MemberId, Term
 from coterie._watch import follow
@@ -21,7 +21,6 @@ from coterie.group_event import Deleted, Elected, Resync, Snapshot, Vacated
 
 LeaderCallback = Callable[[MemberId | None, Term], object]
 
-log = logging.getLogger("coterie")
 
 _running: set[asyncio.Task[None]] = set()
 """The event loop keeps only weak references to tasks, and the application need not keep a subscription."""
@@ -74,10 +73,12 @@ class Subscription:
                     if self._task.cancelling():
                         return
                     if isinstance(called, Raised):
-                        log.error("leader callback failed group=%s term=%d", group.name, term, exc_info=called.error)
+                        log.error(
+                            "leader callback failed group=%s term=%d", quoted(group.name), term, exc_info=called.error
+                        )
         except Error as error:
             if error.code != "closed":
-                log.error("watch failed, leader callback stopped group=%s error=%s", group.name, error)
+                log.error("watch failed, leader callback stopped group=%s error=%s", quoted(group.name), quoted(error))
 
 
 async def _call(callback: LeaderCallback, leader: MemberId | None, term: Term) -> None:

@@ -25,6 +25,7 @@ from coterie._handle import GroupPart, Handle
 from coterie._heartbeat import Heartbeat, Hold
 from coterie._http2 import Call
 from coterie._job import Job, TaskHandler
+from coterie._log import quoted
 from coterie._monitor import CALL_TIMEOUT
 from coterie._retry import RetryPolicy
 from coterie._run import CANCEL_WAIT, Run, all_returned
@@ -204,7 +205,7 @@ class _QueueRunner:
                 self._start(task, consumer._stream.call, heartbeat)
 
     def _start(self, task: Task, stream: Call, heartbeat: Heartbeat) -> None:
-        run = Run(partial(self._handler.call, task), log_fields=f"queue={self._queue.name} task={task.id}")
+        run = Run(partial(self._handler.call, task), log_fields=f"queue={quoted(self._queue.name)} task={task.id}")
         processing = asyncio.create_task(self._process(Hold(task, stream, run), heartbeat))
         self._slots[processing] = run
         processing.add_done_callback(self._slots.pop)

@@ -64,7 +64,7 @@ pub(crate) async fn keep_joining<T, F: Future<Output = Result<T, Error>>>(
         };
 
         if logged != error.code() {
-            tracing::warn!(group = group.name(), %error, "join failed, retrying");
+            tracing::warn!(group = group.name(), error = error.to_string(), "join failed, retrying");
             error.code().clone_into(&mut logged);
         }
         report(error);

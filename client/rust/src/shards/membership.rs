@@ -203,7 +203,10 @@ fn is_lost(response: &Result<v1::OwnedShards, Error>) -> bool {
 
 fn deliveries(receiver: Receiver, handler: MessageHandler) -> BoxStream<'static, (Message, MessageHandler)> {
     let messages = stream::unfold(receiver, |mut receiver| async move {
-        let message = receiver.next().await?.inspect_err(|error| tracing::warn!(%error, "shard receiver failed"));
+        let message = receiver
+            .next()
+            .await?
+            .inspect_err(|error| tracing::warn!(error = error.to_string(), "shard receiver failed"));
         Some((message.ok()?, receiver))
     });
     messages.map(move |message| (message, handler.clone())).boxed()

@@ -90,7 +90,12 @@ impl ShardRunner {
     }
 
     pub(super) fn report(&self, shard: Option<&Shard>, error: &HandlerError, event: &str) {
-        tracing::warn!(group = self.group.name(), shard = shard.map(Shard::index), %error, "{event}");
+        tracing::warn!(
+            group = self.group.name(),
+            shard = shard.map(Shard::index),
+            error = error.to_string(),
+            "{event}"
+        );
         self.notify(shard, error);
     }
 

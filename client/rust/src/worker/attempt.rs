@@ -142,5 +142,5 @@ fn failed(task: &Task, error: HandlerError) -> HandlerError {
 
 fn log(task: &Task, error: &impl std::fmt::Display, event: &str) {
     let (group, queue) = (task.group().name(), task.queue());
-    tracing::warn!(group, queue, task = task.id(), attempt = task.attempt(), %error, "{event}");
+    tracing::warn!(group, queue, task = task.id(), attempt = task.attempt(), error = error.to_string(), "{event}");
 }

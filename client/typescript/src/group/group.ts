@@ -24,6 +24,7 @@ import { ownerChanges, type ShardOwner, type Shards, shardsOf } from "../shard/o
 import type { RunningShard } from "../shard/run";
 import { Scope } from "../signals";
 import { Subscription } from "../subscription";
+import { quoted } from "../telemetry";
 import { Barrier } from "./barrier";
 import { type GroupAddress, JOIN, type JoinOptions, type LeaderWork, Member } from "./member";
 import { Messages } from "./messages";
@@ -266,14 +267,18 @@ export class Group extends Handle {
         try {
           await callback(change);
         } catch (error) {
-          this.connection.warn(`leader callback failed group=${this.name} term=${change.term} error=${inspect(error)}`);
+          this.connection.warn(
+            `leader callback failed group=${quoted(this.name)} term=${change.term} error=${quoted(inspect(error))}`,
+          );
         }
       }
     };
 
     this.connection.untraced(listen).catch((error: unknown) => {
       if (!options.signal?.aborted)
-        this.connection.warn(`watch failed, leader callback stopped group=${this.name} error=${messageOf(error)}`);
+        this.connection.warn(
+          `watch failed, leader callback stopped group=${quoted(this.name)} error=${quoted(messageOf(error))}`,
+        );
     });
     const stop = (): void => void changes.close();
     return { stop, [Symbol.dispose]: stop };
@@ -311,7 +316,8 @@ export class Group extends Handle {
       } catch (error) {
         if (signal?.aborted || !(isTransient(error) || hasCode(error, "partition_group_unknown"))) throw error;
         // A drain lasts until this process exits, and is logged once.
-        if (!isDraining) this.connection.warn(`${step} failed, retrying group=${this.name} error=${messageOf(error)}`);
+        if (!isDraining)
+          this.connection.warn(`${step} failed, retrying group=${quoted(this.name)} error=${quoted(messageOf(error))}`);
         isDraining = hasCode(error, "shutting_down");
       }
       await this.connection.pause(STARTUP_PAUSE_MS, signal);

@@ -12,6 +12,7 @@ import { Groups } from "../generated/methods";
 import type { Fence } from "../handle";
 import { onAbort, outlasts, untilAborted } from "../signals";
 import { supervise } from "../supervisor";
+import { quoted } from "../telemetry";
 import type { Call } from "../transport/call";
 import { type Connection, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { decode, encode } from "../transport/fields";
@@ -251,7 +252,9 @@ export class Member implements AsyncDisposable {
   #reportUnfinished(leadership: Leadership, isOverdue: boolean): void {
     if (isOverdue) {
       this.#unfinished.add(leadership);
-      this.#connection.warn(`cancelled work has not returned group=${this.#address.group} term=${leadership.term}`);
+      this.#connection.warn(
+        `cancelled work has not returned group=${quoted(this.#address.group)} term=${leadership.term}`,
+      );
     } else {
       this.#unfinished.delete(leadership);
     }
@@ -296,7 +299,10 @@ export class Member implements AsyncDisposable {
       const validity = new Validity(
         deadline,
         (cause) => this.#notLeader(cause),
-        (cause) => this.#connection.warn(`leadership lost group=${this.#address.group} term=${term} cause=${cause}`),
+        (cause) =>
+          this.#connection.warn(
+            `leadership lost group=${quoted(this.#address.group)} term=${term} cause=${quoted(cause)}`,
+          ),
       );
       this.#tenure = { term, validity, work: new ClockedScope(validity.signal) };
       this.#restrict(state);

@@ -3,6 +3,7 @@ import { CoterieError, hasCode, ignore } from "../errors";
 import { Locks } from "../generated/methods";
 import type { Fence } from "../handle";
 import { onAbort, outlasts, untilAborted } from "../signals";
+import { quoted } from "../telemetry";
 import { UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { Validity } from "../validity";
 import { abandon, type Grant, renew } from "./acquire";
@@ -24,7 +25,7 @@ export class Guard implements AsyncDisposable {
     this.#validity = new Validity(
       grant.deadline,
       (cause) => this.#ended(`was lost: ${cause}`),
-      (cause) => grant.connection.warn(`lock lost lock=${lock} token=${token || share} cause=${cause}`),
+      (cause) => grant.connection.warn(`lock lost lock=${quoted(lock)} token=${token || share} cause=${quoted(cause)}`),
     );
     this.signal = this.#validity.signal;
 

@@ -8,6 +8,7 @@ import * as released from "../released";
 import { Backoff, CALL_BACKOFF, POLICY, type RetryPolicy } from "../retry";
 import { Scope } from "../signals";
 import { supervise } from "../supervisor";
+import { quoted } from "../telemetry";
 import type { Heartbeat } from "./heartbeat";
 import type { Queue } from "./queue";
 import { CREDIT_MAX, type Delivery, type Task } from "./task";
@@ -178,7 +179,7 @@ export class QueueHandler<T, R> {
 
   #warn(event: string, task: Task, text: string, field = "error"): void {
     this.queue.connection.warn(
-      `${event} queue=${this.queue.name} task=${task.id} attempt=${task.attempt} ${field}=${text}`,
+      `${event} queue=${quoted(this.queue.name)} task=${task.id} attempt=${task.attempt} ${field}=${quoted(text)}`,
     );
   }
 }

@@ -26,6 +26,7 @@ import * as released from "../released";
 import { STREAM_BACKOFF } from "../retry";
 import { onAbort, outlasts, Scope, settledWithin, untilAborted } from "../signals";
 import { RunSet } from "../supervisor";
+import { quoted } from "../telemetry";
 import { type Connection, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { Deadline, Validity } from "../validity";
 import { type Grant, notOwner, type OwnerContext, Ownership, type ShardHandler } from "./run";
@@ -255,7 +256,9 @@ class OwnedShards {
     const lost = grants.flatMap(({ ownership }) => (ownership?.isInUse ? ownership : []));
     for (const ownership of lost) ownership.isInUse = false;
     if (lost.length > 0)
-      this.#connection.warn(`shards lost group=${this.#address.group} count=${lost.length} cause=${cause}`);
+      this.#connection.warn(
+        `shards lost group=${quoted(this.#address.group)} count=${lost.length} cause=${quoted(cause)}`,
+      );
   }
 
   #update({ shard: index, token, releasing, releaseMs }: wire.OwnedShard, sent: Deadline): Grant {
@@ -308,7 +311,7 @@ class OwnedShards {
     const receive = async (): Promise<void> => {
       for await (const [message, addressed] of deliveries) {
         if (message.key) void this.#deliver(message, addressed, handler);
-        else this.#connection.warn(`message without a key dropped, use sendToOwner group=${address.group}`);
+        else this.#connection.warn(`message without a key dropped, use sendToOwner group=${quoted(address.group)}`);
       }
     };
 

@@ -11,7 +11,7 @@ import type { Message } from "../group/messages";
 import type { Fence } from "../handle";
 import { outlasts, Scope, settledWithin } from "../signals";
 import { type Outcome, RunSet, supervise } from "../supervisor";
-import type { Logger } from "../telemetry";
+import { type Logger, quoted } from "../telemetry";
 import { ClockedScope, type Deadline, refreshOnRead, type Validity } from "../validity";
 import { shardOf } from "./owners";
 import type { StartQueue } from "./starts";
@@ -150,7 +150,9 @@ export class Ownership {
     const { signal } = this.working;
     if (!earlier || (await settledWithin(EARLIER_RUN_TIMEOUT_MS, earlier.settled, signal)) || signal.aborted) return;
 
-    this.owner.logger.warn(`earlier shard work hangs group=${this.owner.address.group} shard=${this.grant.index}`);
+    this.owner.logger.warn(
+      `earlier shard work hangs group=${quoted(this.owner.address.group)} shard=${this.grant.index}`,
+    );
     if (earlier.grant === this.grant) this.owner.release(this.grant);
   }
 
@@ -200,7 +202,9 @@ export class Ownership {
     const { index } = this.grant;
     const outcome = await supervise(callback, claim);
     if (outcome.status === "rejected" && !(outcome.isCancelled && isAbort(outcome.reason, claim)))
-      logger.warn(`shard ${kind} failed group=${address.group} shard=${index} error=${inspect(outcome.reason)}`);
+      logger.warn(
+        `shard ${kind} failed group=${quoted(address.group)} shard=${index} error=${quoted(inspect(outcome.reason))}`,
+      );
     return outcome;
   }
 }

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
-import logging
 import math
 import os
 import threading
@@ -26,6 +25,7 @@ from typing import Any, Generic, TypeVar
 from coterie import _fork, _run
 from coterie._callback import describe
 from coterie._error import Error
+from coterie._log import log, quoted
 from coterie.sync import _loop
 from coterie.sync._inbox import Empty, Inbox, new_inbox
 
@@ -358,6 +358,6 @@ class ThreadPool:
                 try:
                     self._add_thread()
                 except RuntimeError as error:
-                    logging.getLogger("coterie").error("no thread for further work pool=%s error=%s", self._name, error)
+                    log.error("no thread for further work pool=%s error=%s", quoted(self._name), quoted(error))
             callback.run(in_pool=True)
             del callback

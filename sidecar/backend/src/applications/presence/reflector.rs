@@ -184,7 +184,7 @@ impl ReflectedGroup {
                 false
             }
             Err(rejection) => {
-                tracing::debug!(group = %self.group, code = rejection.code.label(), "reflector read failed: {rejection}");
+                tracing::debug!(group = %self.group, code = rejection.code.label(), %rejection, "reflector read failed");
                 false
             }
         }

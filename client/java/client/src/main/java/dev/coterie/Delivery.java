@@ -74,8 +74,8 @@ record Delivery(Topic<?, ?> queue, Wire.Task wire) {
   }
 
   private String logFields() {
-    return " group=" + queue.groupName() + " queue=" + queue.name() + " task=" + wire.getTask()
-        + " attempt=" + wire.getAttempt();
+    return " group=" + LogText.quoted(queue.groupName()) + " queue=" + LogText.quoted(queue.name())
+        + " task=" + wire.getTask() + " attempt=" + wire.getAttempt();
   }
 
   private CompletableFuture<Void> send(Scope scope, Route<?> route, MessageLite.Builder request) {

@@ -89,7 +89,7 @@ final class GroupView {
         .thenCompose(ignored -> until(scope, copy -> copy.exists));
     return created.exceptionally(error -> {
       if (!scope.isCancelled() && !Errors.isClosed(error)) {
-        loop.warn("group creation failed, waiting for it group=" + group.name(), error);
+        loop.warn("group creation failed, waiting for it group=" + LogText.quoted(group.name()), error);
       }
       return null;
     });

@@ -38,7 +38,8 @@ final class JoinLoop {
     }
 
     if (!Errors.hasCode(error, "shutting_down")) {
-      loop.warn("join failed, retrying group=" + group.name() + " error=" + Errors.unwrap(error).getMessage(), null);
+      loop.warn("join failed, retrying group=" + LogText.quoted(group.name())
+          + " error=" + LogText.quoted(Errors.unwrap(error).getMessage()), null);
     }
     return loop.delay(scope, FAILED_JOIN_PAUSE_MS).thenCompose(ignored -> CompletableFuture.failedFuture(memberEnded));
   }

@@ -64,7 +64,7 @@ final class Leading<T> {
     });
 
     CompletableFuture<Void> outlastedMember = run.overdue.thenCompose(ignored -> {
-      loop.warn("cancelled work has not returned group=" + group.name() + " term=" + term, null);
+      loop.warn("cancelled work has not returned group=" + LogText.quoted(group.name()) + " term=" + term, null);
       member.reportUnfinished(term, workReturned);
       return Futures.ended(member.ended);
     });

@@ -87,7 +87,7 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
     if (!renewals.isCancelled()) {
       loss = Errors.permanent("token_unknown", reason);
       if (isGranted) {
-        caller.losses.warn("lock lost lock=" + lock.name() + " token=" + grant.getToken(), reason);
+        caller.losses.warn("lock lost lock=" + LogText.quoted(lock.name()) + " token=" + grant.getToken(), reason);
       }
       caller.loop.dispatch(() -> lost.complete(loss));
       giveBack();

@@ -46,7 +46,7 @@ final class LossLog {
     detectPause();
     String pause = pauseForgotten.isPast() ? "" : "the process was blocked for " + pauseMs + " ms; ";
     if (!loop.isClosed()) {
-      loop.warn(event + " cause=\"" + pause + cause + "\"", null);
+      loop.warn(event + " cause=" + LogText.quoted(pause + cause), null);
     }
   }
 

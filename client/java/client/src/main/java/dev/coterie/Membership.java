@@ -232,7 +232,7 @@ final class Membership extends GrpcCall {
     // A suspension for unfinished work follows an orderly stop, or a loss that is logged already.
     boolean isGivenUp = lost.term() <= renounced.get() || unfinishedTerm != 0 && !suspension.isEmpty();
     if (!isGivenUp) {
-      caller.losses.warn("leadership lost group=" + group.name() + " term=" + lost.term(), cause);
+      caller.losses.warn("leadership lost group=" + LogText.quoted(group.name()) + " term=" + lost.term(), cause);
     }
     changes.check();
   }

@@ -196,7 +196,7 @@ final class OwnedShards {
   private void logLoss(Set<Integer> indexes, String cause) {
     long count = indexes.stream().map(shards::get).filter(grant -> grant != null && grant.isInUse()).count();
     if (count > 0 && !isPaused) {
-      caller.losses.warn("shards lost group=" + group.name() + " count=" + count, cause);
+      caller.losses.warn("shards lost group=" + LogText.quoted(group.name()) + " count=" + count, cause);
     }
   }
 

@@ -88,7 +88,8 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
   @Override
   void onBreak(Throwable error) {
     if (!Errors.isTemporary(error) && !Errors.isClosed(error)) {
-      caller.loop.warn("worker failed group=" + queue.groupName() + " queue=" + queue.name(), error);
+      caller.loop.warn("worker failed group=" + LogText.quoted(queue.groupName())
+          + " queue=" + LogText.quoted(queue.name()), error);
     }
     running.forEach(attempt -> attempt.lose(LossLog.causeOfEnd("consumer", error)));
     super.onBreak(error);

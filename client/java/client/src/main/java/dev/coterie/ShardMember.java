@@ -76,7 +76,7 @@ final class ShardMember {
   /** Runs the handler, or returns the message to its sender, who tries the next owner. */
   private void deliver(Wire.DirectMessage message, ShardWork handler) {
     if (message.getKey().isEmpty()) {
-      caller.loop.warn("message without a key dropped, use sendToOwner group=" + group.name(), null);
+      caller.loop.warn("message without a key dropped, use sendToOwner group=" + LogText.quoted(group.name()), null);
       return;
     }
 

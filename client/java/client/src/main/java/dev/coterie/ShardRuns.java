@@ -52,7 +52,7 @@ final class ShardRuns {
     waited.thenRun(() -> {
       boolean isHung = !earlier.returned.isDone();
       if (isHung) {
-        loop.warn("earlier shard work hangs group=" + group.name() + " shard=" + grant.index, null);
+        loop.warn("earlier shard work hangs group=" + LogText.quoted(group.name()) + " shard=" + grant.index, null);
       }
       if (isHung && earlier.grant == grant) {
         release.run();
@@ -171,7 +171,7 @@ final class ShardRuns {
 
       run.result.whenComplete((ignored, error) -> {
         if (error != null && !run.isInterrupt(error)) {
-          loop.warn("shard " + what + " failed group=" + group.name() + " shard=" + grant.index, error);
+          loop.warn("shard " + what + " failed group=" + LogText.quoted(group.name()) + " shard=" + grant.index, error);
         }
         runs.remove(run);
         reportIfReturned();

@@ -72,7 +72,7 @@ final class CandidateContext implements Context {
     } catch (InterruptedException termEnded) {
       return false;
     } catch (Throwable error) {
-      LOG.warn("leader callback failed callback=" + callback + " role=" + getRole(), error);
+      LOG.warn("leader callback failed callback=" + callback + " role=" + LogText.quoted(getRole()), error);
       if (term.isValid()) {
         failures.markFailing(name, error); // It gets no second call in this term.
       }

@@ -130,7 +130,8 @@ final class ReplicaElection implements SmartLifecycle {
     leading = group.election().lead(options, term -> lead(group, term, decided));
     leading.whenComplete((result, error) -> {
       if (!decided.completeExceptionally(error) && !(error instanceof CancellationException)) {
-        LOG.error("election failed, this replica cannot lead until it restarts group=" + groupName, error);
+        LOG.error("election failed, this replica cannot lead until it restarts group="
+            + LogText.quoted(groupName), error);
       }
     });
 
@@ -151,7 +152,7 @@ final class ReplicaElection implements SmartLifecycle {
     applyReleaseTimeout(group);
     var term = new LeaderTerm(group.election(), number);
     try {
-      LOG.info("leadership began group=" + groupName + " term=" + number);
+      LOG.info("leadership began group=" + LogText.quoted(groupName) + " term=" + number);
       latestTerm = term;
       if (!isRunning) {
         term.end(); // `leave` may have seen the term before this one
@@ -166,7 +167,7 @@ final class ReplicaElection implements SmartLifecycle {
         stepDownIfFailing(group, number);
       }
     } finally {
-      LOG.info("leadership ending, interrupting its methods group=" + groupName + " term=" + number);
+      LOG.info("leadership ending, interrupting its methods group=" + LogText.quoted(groupName) + " term=" + number);
       term.end().join();
       failures.endTerm();
     }
@@ -180,7 +181,8 @@ final class ReplicaElection implements SmartLifecycle {
     try {
       boolean hasSuccessor = group.get().get().members().stream().filter(MemberInfo::candidate).count() > 1;
       if (hasSuccessor && failures.isStepDownDue(System.nanoTime())) { // A method may have begun during the read.
-        LOG.warn("leader work keeps failing, stepping down group=" + groupName + " failing=" + failures.failing());
+        LOG.warn("leader work keeps failing, stepping down group=" + LogText.quoted(groupName)
+            + " failing=" + LogText.quoted(failures.failing()));
         failures.recordStepDown(System.nanoTime());
         group.election().stepDown(term, "its work keeps failing").get();
       }
@@ -196,7 +198,7 @@ final class ReplicaElection implements SmartLifecycle {
         group.configure(config.withReleaseTimeout(releaseTimeout)).get();
       }
     } catch (ExecutionException failed) {
-      LOG.warn("setting the release timeout failed group=" + groupName, failed.getCause());
+      LOG.warn("setting the release timeout failed group=" + LogText.quoted(groupName), failed.getCause());
     }
   }
 
