@@ -9,8 +9,8 @@ use anyhow::Context as _;
 use coterie_backup::{Members, member_error};
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
-    DeletePartitionGroupRequest, PartitionGroupSpec, PartitionGroupState, PartitionState, RetireMemberRequest,
-    SetDefaultPartitionGroupRequest, StatusRequest, StatusResponse, TransferPartitionRequest,
+    DeletePartitionGroupRequest, MoveNamespaceRequest, PartitionGroupSpec, PartitionGroupState, PartitionState,
+    RetireMemberRequest, SetDefaultPartitionGroupRequest, StatusRequest, StatusResponse, TransferPartitionRequest,
 };
 use serde_json::json;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -88,6 +88,19 @@ pub struct DefaultPartitionGroup {
     /// leader in both.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    access: AdminAccess,
+}
+
+/// Moves a namespace from its former default partition group to the next one.
+///
+/// Stop the namespace's client sidecars first. Terms and tokens rise, and no data moves.
+#[derive(clap::Args, Debug)]
+pub struct MoveNamespace {
+    /// The namespace.
+    name: String,
+    /// Its default by the rules, or the cluster's if no rule gives it one.
+    to: String,
     #[command(flatten)]
     access: AdminAccess,
 }
@@ -278,6 +291,16 @@ pub async fn default_partition_group(args: DefaultPartitionGroup, format: Format
     log("a sidecar whose own configuration file sets default-partition-group keeps that value: change the file too");
     let result = json!({"default_partition_group": name});
     Ok(format.result(format_args!("{name} is the default partition group"), &result)?)
+}
+
+/// Runs `coterie move-namespace`.
+pub async fn move_namespace(args: MoveNamespace, format: Format) -> anyhow::Result<()> {
+    let MoveNamespace { name, to, access } = args;
+    let request = MoveNamespaceRequest { namespace: name.clone(), partition_group: to.clone() };
+    access.connect().await?.move_namespace(request).await.map_err(member_error)?;
+
+    let result = json!({"namespace": name, "default_partition_group": to});
+    Ok(format.result(format_args!("{to} is the default partition group of {name}"), &result)?)
 }
 
 /// Runs `coterie delete-partition-group`.

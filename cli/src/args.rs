@@ -106,6 +106,8 @@ pub enum Command {
     Voters(admin::Voters),
     #[command(after_long_help = "Example:\n  $ coterie default-partition-group data")]
     DefaultPartitionGroup(admin::DefaultPartitionGroup),
+    #[command(after_long_help = "Example:\n  $ coterie move-namespace staging data")]
+    MoveNamespace(admin::MoveNamespace),
     #[command(after_long_help = "Example:\n  $ coterie delete-partition-group data --force")]
     DeletePartitionGroup(admin::DeletePartitionGroup),
     Completion(completion::Args),

@@ -15,7 +15,7 @@
 //! | [`completion`] | `coterie completion` |
 //! | [`list`] | `coterie groups`, `maps`, `locks`, `queues` |
 //! | [`backup`] | `coterie backup`, `inspect`, `restore` |
-//! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `delete-partition-group` |
+//! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `move-namespace`, `delete-partition-group` |
 //! | [`kubernetes`] | `kubectl coterie status`, `check`, `report`, `leader`, `logs`, `hibernate`, `resume` |
 //!
 //! The doc comments of clap's structs are the help text, from which docs/reference/cli.md is generated.

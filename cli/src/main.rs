@@ -123,6 +123,7 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         Command::Drain(args) => admin::drain(args, format).await?,
         Command::Transfer(args) => admin::transfer(args, format).await?,
         Command::Voters(args) => admin::voters(args, format).await?,
+        Command::MoveNamespace(args) => admin::move_namespace(args, format).await?,
         Command::DefaultPartitionGroup(args) => admin::default_partition_group(args, format).await?,
         Command::DeletePartitionGroup(args) => admin::delete_partition_group(args, format).await?,
     }

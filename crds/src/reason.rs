@@ -186,7 +186,7 @@ reasons! {
     MembersTooOld => "The active machine version has no client rules or quotas. A new group is not created, and an existing one stays open.",
         "Finish the [upgrade](../operations/upgrade.md), and raise or remove the Cluster's `spec.sidecar.maxMachineVersion`.";
     DefaultHeld => "A namespace keeps its former default partition group, so that its old and new pods do not each elect a leader.",
-        "[Stop all its pods](../operations/tenants.md#move-a-running-namespace) with a client sidecar once.";
+        "[Move the namespace](../operations/tenants.md#move-a-running-namespace) with the annotation `coterie.dev/move-namespaces`.";
     NamespaceNotAdmitted => "A client rule names a namespace whose pods get no sidecar.",
         "Correct the rule, or add the namespace to the Cluster's `spec.clients.namespaces`.";
     MembersUseOtherDefault => "The group is the default of the Cluster's own namespace, but only for client sidecars. Applications in member pods use another group, so a name can have a leader in each.",

@@ -39,4 +39,7 @@ pub(crate) enum Error {
     /// Writing the status failed.
     #[error("write the status")]
     WriteStatus(#[source] kube::Error),
+    /// The annotation of a finished move could not be removed.
+    #[error("remove the annotation of a finished move")]
+    MoveAnnotation(#[source] kube::Error),
 }

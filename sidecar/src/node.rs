@@ -57,7 +57,6 @@ impl Node {
         let (context, shutdown, parts) = (backend.context(), backend.shutdown(), backend.api_backend());
         let (env, config) = (context.env(), context.config());
         let (sessions, presences) = (parts.sessions.clone(), parts.presences.clone());
-        let lifecycle = parts.lifecycle.clone();
 
         let listeners = bind(env, "applications", &config.api.sockets()).await?;
         let api_address = listeners.first().and_then(|listener| listener.local_addr().ok());
@@ -65,8 +64,7 @@ impl Node {
             .map_err(|source| Error::Listen { what: "applications", address: "the Unix socket".to_owned(), source })?;
 
         let (probes, tls) = (backend.probes().clone(), backend.tls().cloned());
-        let sources =
-            health::Sources { context: context.clone(), lifecycle, probes, sessions, presences, counters, tls };
+        let sources = health::Sources { context: context.clone(), probes, sessions, presences, counters, tls };
         health::serve(sources, bind(env, "health", &config.health.sockets()).await?, shutdown);
 
         backend.join(refusal);

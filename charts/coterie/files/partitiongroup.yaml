@@ -86,7 +86,7 @@ spec:
                     default:
                       description: |-
                         Whether this partition group serves the whole namespace's requests that name none. A namespace has one default.
-                        A change takes effect once all its pods with a client sidecar have stopped.
+                        One that has used another keeps it until the annotation `coterie.dev/move-namespaces` names the namespace.
                       type: boolean
                     namespace:
                       description: >-

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_core::placement::zone;
+use coterie_core::serving::DefaultRecords;
 use coterie_core::tenancy::Tenancy;
 
 use crate::names;
@@ -46,18 +47,18 @@ pub struct MemberReport {
     pub timeline: u32,
     /// The client rules and quotas, by partition group. The group may not exist yet.
     pub tenancies: BTreeMap<String, Tenancy>,
-    /// The namespaces whose default partition group is about to change.
+    /// The namespaces that keep a former default partition group.
     pub held_defaults: Vec<HeldDefault>,
 }
 
-/// A namespace that keeps its former default partition group while it has client sidecars.
+/// A namespace that keeps its former default partition group until it is moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldDefault {
     /// The namespace.
     pub namespace: String,
     /// The default in use.
     pub partition_group: String,
-    /// The default that the rules give it.
+    /// The default that the rules give it. Empty if they give it none.
     pub next_partition_group: String,
 }
 
@@ -197,6 +198,28 @@ pub struct MembersView {
 /// Returns the members that responded, with their reports.
 fn responses(reports: &BTreeMap<String, Result<MemberReport, String>>) -> impl Iterator<Item = (&str, &MemberReport)> {
     reports.iter().filter_map(|(name, report)| Some((name.as_str(), report.as_ref().ok()?)))
+}
+
+impl DefaultRecords for MembersView {
+    type Name = String;
+
+    fn held_default(&self, namespace: &str) -> Option<&String> {
+        self.held_defaults().iter().find(|held| held.namespace == namespace).map(|held| &held.partition_group)
+    }
+
+    fn default_by_rule(&self, namespace: &str) -> Option<&String> {
+        let mut tenancies = self.leader_report()?.tenancies.iter();
+        tenancies.find(|(_, it)| it.default_namespaces().any(|named| named == namespace)).map(|(group, _)| group)
+    }
+
+    fn cluster_default(&self) -> Option<&String> {
+        self.leader_report()?.default_group.as_ref()
+    }
+
+    fn only_group(&self) -> Option<&String> {
+        let mut groups = self.groups.keys().filter(|name| *name != SYSTEM);
+        groups.next().filter(|_| groups.next().is_none())
+    }
 }
 
 impl MembersView {
@@ -340,8 +363,7 @@ impl MembersView {
 
     /// Returns the only partition group, which is the default while none is recorded.
     pub fn implicit_default(&self) -> Option<&Group> {
-        let mut groups = self.groups.values().filter(|group| group.spec.name != SYSTEM);
-        groups.next().filter(|_| groups.next().is_none() && self.default_group().is_none())
+        self.group(self.only_group()?).filter(|_| self.default_group().is_none())
     }
 
     /// Returns the members that have a lagging or missing replica.

@@ -77,6 +77,8 @@ pub const LEAD_PROBES_ANNOTATION: &str = "coterie.dev/lead-probes";
 pub const FORCE_DEFAULT_ANNOTATION: &str = "coterie.dev/force-default-partition-group";
 /// The PartitionGroup annotation that lets a group with client rules become open to all.
 pub const OPEN_ANNOTATION: &str = "coterie.dev/open";
+/// The PartitionGroup annotation that lists the namespaces which may leave their former default for this group.
+pub const MOVE_ANNOTATION: &str = "coterie.dev/move-namespaces";
 /// The StatefulSet annotation that repeats `status.assignedIds`, for a Cluster that loses its status.
 pub const ASSIGNED_IDS_ANNOTATION: &str = "coterie.dev/assigned-ids";
 /// The label that exempts a pod from the operator's PodDisruptionBudget. Its value says since when, in Unix seconds.

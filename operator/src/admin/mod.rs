@@ -19,9 +19,9 @@ use coterie_operator_core::recovery::{MemberSurvey, ResumePartition};
 use coterie_operator_core::tenancy::Tenancy;
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
-    self, DeletePartitionGroupRequest, LocateMemberRequest, PartitionGroupSpec, RecoverRequest, RecoveredPartition,
-    RetireMemberRequest, SetDefaultPartitionGroupRequest, SetTenancyRequest, StatusRequest, SurveyRequest,
-    TransferPartitionRequest, WatchLeaderRequest,
+    self, DeletePartitionGroupRequest, LocateMemberRequest, MoveNamespaceRequest, PartitionGroupSpec, RecoverRequest,
+    RecoveredPartition, RetireMemberRequest, SetDefaultPartitionGroupRequest, SetTenancyRequest, StatusRequest,
+    SurveyRequest, TransferPartitionRequest, WatchLeaderRequest,
 };
 use futures_util::future::join_all;
 use hyper_util::rt::TokioIo;
@@ -112,6 +112,12 @@ impl MembersClient {
         let request =
             SetTenancyRequest { partition_group: group.to_owned(), tenancy: Some(convert::encode_tenancy(tenancy)) };
         self.change(observed, request, |mut client, it| async move { client.set_tenancy(it).await }).await
+    }
+
+    /// Moves a namespace from its former default partition group to `group`.
+    pub(crate) async fn move_namespace(&self, observed: &ObservedState, namespace: &str, group: &str) -> AdminOutcome {
+        let request = MoveNamespaceRequest { namespace: namespace.to_owned(), partition_group: group.to_owned() };
+        self.change(observed, request, |mut client, it| async move { client.move_namespace(it).await }).await
     }
 
     /// Retires a member, or returns it to service.

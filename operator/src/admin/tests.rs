@@ -102,6 +102,13 @@ impl Admin for Member {
         Ok(Response::new(admin::SetDefaultPartitionGroupResponse {}))
     }
 
+    async fn move_namespace(
+        &self,
+        _: Request<MoveNamespaceRequest>,
+    ) -> Result<Response<admin::MoveNamespaceResponse>, Status> {
+        Err(Status::unimplemented("an earlier release"))
+    }
+
     async fn set_tenancy(&self, _: Request<SetTenancyRequest>) -> Result<Response<admin::SetTenancyResponse>, Status> {
         Err(Status::unimplemented("an earlier release"))
     }

@@ -2,14 +2,14 @@
 
 use coterie_crds::PartitionGroup;
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster};
-use coterie_operator_core::group::Decision;
 use coterie_operator_core::group::rules::{self, RulesObstacle};
+use coterie_operator_core::group::{Decision, moves};
 use coterie_operator_core::members::AdminOutcome;
 use coterie_operator_core::names;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
 use kube::api::{Patch, PatchParams};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::dedicated;
 use crate::admin::MembersClient;
@@ -33,6 +33,30 @@ pub(super) async fn record_rules(
         observed.view = members_client.poll(observed).await;
     }
     RulesObstacle::from_outcome(&outcome)
+}
+
+/// Moves the namespaces that the group's annotation asks for. Returns what prevents the first that fails.
+pub(super) async fn move_namespaces(
+    client: &Client,
+    group: &PartitionGroup,
+    observed: &mut ObservedState,
+    members_client: &MembersClient,
+) -> Result<Option<RulesObstacle>, Error> {
+    let mut obstacle = None;
+    for namespace in moves::due(group, &observed.view) {
+        let outcome = members_client.move_namespace(observed, namespace, group.group_name()).await;
+        if outcome == AdminOutcome::Done {
+            observed.view = members_client.poll(observed).await;
+        }
+        obstacle = obstacle.or(RulesObstacle::from_move(namespace, &outcome));
+    }
+
+    if let Some(remaining) = moves::remaining(group, &observed.view) {
+        let list = (!remaining.is_empty()).then(|| remaining.join(","));
+        let change = json!({"annotations": {names::MOVE_ANNOTATION: list}});
+        patch_metadata(client, &group.metadata, change).await.map_err(Error::MoveAnnotation)?;
+    }
+    Ok(obstacle)
 }
 
 /// Carries out a decision. Returns the outcome, and whether the finalizer was removed.
@@ -85,7 +109,7 @@ pub(super) fn has_finalizer(group: &ObjectMeta) -> bool {
     group.finalizers.iter().flatten().any(|finalizer| finalizer == names::FINALIZER)
 }
 
-/// Sets or removes the finalizer. The resource version makes this fail if another client has changed the list.
+/// Sets or removes the finalizer.
 pub(super) async fn set_finalizer(client: &Client, group: &ObjectMeta, wanted: bool) -> Result<(), Error> {
     if has_finalizer(group) == wanted {
         return Ok(());
@@ -95,10 +119,16 @@ pub(super) async fn set_finalizer(client: &Client, group: &ObjectMeta, wanted: b
     if wanted {
         finalizers.push(names::FINALIZER);
     }
+    patch_metadata(client, group, json!({"finalizers": finalizers})).await.map_err(Error::Finalizer)
+}
+
+/// The resource version makes this fail if another client has changed the object.
+async fn patch_metadata(client: &Client, group: &ObjectMeta, mut change: Value) -> Result<(), kube::Error> {
     let ObjectMeta { name, namespace, resource_version, .. } = group;
-    let patch = json!({"metadata": {"resourceVersion": resource_version, "finalizers": finalizers}});
+    change["resourceVersion"] = json!(resource_version);
+    let patch = json!({"metadata": change});
     let api = client.api::<PartitionGroup>(namespace.as_deref().unwrap_or_default());
     let name = name.as_deref().unwrap_or_default();
     // Requests only the metadata in the response, because this version may be unable to parse the rest.
-    api.patch_metadata(name, &PatchParams::default(), &Patch::Merge(patch)).await.map(drop).map_err(Error::Finalizer)
+    api.patch_metadata(name, &PatchParams::default(), &Patch::Merge(patch)).await.map(drop)
 }

@@ -83,9 +83,11 @@ pub(crate) async fn reconcile(
         apply::set_finalizer(client, &group.metadata, true).await?;
         return Ok(Action::await_change());
     }
+    let is_recorded = decide::has_rules_in_invalid_cluster(group, &observed.view);
     let has_rules = match &cluster {
-        ReferencedCluster::Unreadable(_) => decide::has_rules_without_cluster(group, &siblings),
-        ReferencedCluster::Missing | ReferencedCluster::Found(..) => decision.has_rules(),
+        ReferencedCluster::Unreadable(_) => is_recorded && decide::has_rules_without_cluster(group, &siblings),
+        ReferencedCluster::Found(_, None) => is_recorded && decision.has_rules(),
+        ReferencedCluster::Missing | ReferencedCluster::Found(_, Some(_)) => decision.has_rules(),
     };
     let obstacle = match &members_client {
         Some(members_client) if has_rules && apply::has_finalizer(&group.metadata) => {
@@ -94,6 +96,10 @@ pub(crate) async fn reconcile(
         _ => None,
     };
     let mut decision = decision.or_wait_for_rules(obstacle);
+    if let (Decision::Settled(_), Some(members_client)) = (&decision, &members_client) {
+        decision =
+            decision.or_wait_for_rules(apply::move_namespaces(client, group, &mut observed, members_client).await?);
+    }
     if matches!(cluster, ReferencedCluster::Found(_, None)) {
         decision = decision.with_invalid_cluster(group);
     }

@@ -214,6 +214,18 @@ pub struct SetTenancyRequest {
 /// The response of `Admin.SetTenancy`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetTenancyResponse {}
+/// The request of `Admin.MoveNamespace`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveNamespaceRequest {
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Its default by the rules, or the cluster's if no rule gives it one.
+    #[prost(string, tag = "2")]
+    pub partition_group: ::prost::alloc::string::String,
+}
+/// The response of `Admin.MoveNamespace`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveNamespaceResponse {}
 /// Which client sidecars may use a partition group, and how much it may take.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Tenancy {
@@ -259,7 +271,7 @@ pub struct TenancyState {
     #[prost(message, optional, tag = "2")]
     pub tenancy: ::core::option::Option<Tenancy>,
 }
-/// A namespace that keeps its former default partition group until its last client sidecar has stopped.
+/// A namespace that keeps its former default partition group until it is moved.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldDefault {
     #[prost(string, tag = "1")]
@@ -633,6 +645,32 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("coterie.admin.v1.Admin", "SetTenancy"));
             self.inner.unary(req, path, codec).await
         }
+        /// Ends the hold on a namespace's former default partition group. Terms and tokens rise, and no data moves. It fails
+        /// while the namespace has a client sidecar. Needs machine version 13. Idempotent.
+        pub async fn move_namespace(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveNamespaceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveNamespaceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coterie.admin.v1.Admin/MoveNamespace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coterie.admin.v1.Admin", "MoveNamespace"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Moves all replicas off a PERSISTENT member, or lets it host replicas again. Replicas move one at a time: see
         /// `replicas` and `leaving` of the partitions. Idempotent.
         pub async fn retire_member(
@@ -837,6 +875,15 @@ pub mod admin_server {
             request: tonic::Request<super::SetTenancyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetTenancyResponse>,
+            tonic::Status,
+        >;
+        /// Ends the hold on a namespace's former default partition group. Terms and tokens rise, and no data moves. It fails
+        /// while the namespace has a client sidecar. Needs machine version 13. Idempotent.
+        async fn move_namespace(
+            &self,
+            request: tonic::Request<super::MoveNamespaceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveNamespaceResponse>,
             tonic::Status,
         >;
         /// Moves all replicas off a PERSISTENT member, or lets it host replicas again. Replicas move one at a time: see
@@ -1176,6 +1223,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetTenancySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coterie.admin.v1.Admin/MoveNamespace" => {
+                    #[allow(non_camel_case_types)]
+                    struct MoveNamespaceSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::MoveNamespaceRequest>
+                    for MoveNamespaceSvc<T> {
+                        type Response = super::MoveNamespaceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MoveNamespaceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::move_namespace(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MoveNamespaceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

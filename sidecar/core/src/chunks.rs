@@ -28,6 +28,7 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::hash::words;
+use crate::heap;
 
 /// Keys per chunk. Copying a chunk takes microseconds, and the list of chunks stays short enough to copy.
 pub(crate) const CHUNK_MAX: usize = 256;
@@ -111,9 +112,10 @@ impl<K: Hash, V> Items<K, V> {
         let (_, value) = self.pairs.remove(at);
 
         // A few entries that outlive their neighbours must not each keep the memory of a full chunk.
-        if self.pairs.capacity() > CHUNK_MAX / 8 && self.pairs.len() < self.pairs.capacity() / 4 {
-            self.pairs.shrink_to(2 * self.pairs.len());
-            self.fingerprints.shrink_to(2 * self.pairs.len());
+        if self.pairs.capacity() > 4 && self.pairs.len() < self.pairs.capacity() * 2 / 5 {
+            let capacity = (self.pairs.len() * 3 / 2).max(4);
+            self.pairs.shrink_to(capacity);
+            self.fingerprints.shrink_to(capacity);
         }
         value
     }
@@ -176,6 +178,15 @@ impl<K, V> ChunkedMap<K, V> {
     /// Returns whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    /// Estimates the size of the chunks, without what the keys and values point to.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let chunk = size_of::<Chunk<K, V>>() + size_of::<Items<K, V>>() + heap::ARC_BYTES + 3 * heap::BLOCK_BYTES;
+        match self.len {
+            0 => 0,
+            len => chunk + len * (heap::slot::<(K, V)>() + heap::slot::<u16>()),
+        }
     }
 
     /// Iterates over the entries in key order.
@@ -250,6 +261,11 @@ impl<K: Ord + Hash + Clone, V: Clone> ChunkedMap<K, V> {
         self.position_of(key).map(|(chunk_index, at)| &self.chunks[chunk_index].items.pairs[at].1)
     }
 
+    /// Returns the map's own copy of `key`.
+    pub(crate) fn stored_key(&self, key: &K) -> Option<&K> {
+        self.position_of(key).map(|(chunk_index, at)| &self.chunks[chunk_index].items.pairs[at].0)
+    }
+
     /// Returns whether the map contains `key`.
     pub fn contains_key<Q: Ord + Hash + ?Sized>(&self, key: &Q) -> bool
     where
@@ -300,6 +316,7 @@ impl<K: Ord + Hash + Clone, V: Clone> ChunkedMap<K, V> {
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let chunk_index = self.chunk_of(&key);
         let Some(chunk) = self.chunks.get_mut(chunk_index) else {
+            self.chunks.reserve_exact(1);
             self.chunks.push(Chunk { lower_bound: key.clone(), items: Arc::new(Items::new(vec![(key, value)])) });
             self.len = 1;
             return None;

@@ -153,6 +153,15 @@ pub enum Command {
     ExpireResults,
     /// Drops what a partition retains beyond its share of a quota. The partition's leader proposes it.
     Trim(Trim),
+    /// Drops remembered outcomes early, so that their retries are `expired`. The partition's leader proposes it beyond
+    /// [`crate::quota::Allowance::outcomes_bytes_max`].
+    ForgetOutcomes {
+        /// So many of the longest idle clients lose theirs.
+        clients: u32,
+    },
+    /// Continues the partition's terms and tokens in a generation from [`RegistryOp::ReserveGeneration`]. No claim ends.
+    /// Idempotent.
+    RaiseTerms(u64),
 }
 
 /// What [`Command::Trim`] drops.
@@ -176,9 +185,11 @@ impl Command {
             Self::Lock { name: _, op } => op.version(),
             Self::Queue { id: _, op } => op.version(),
             Self::Schedule { queue: _, name: _, op } => op.version(),
+            Self::RaiseTerms(_) => version::NAMESPACE_MOVES,
             Self::ExpireEntries => version::TRANSACTIONS,
             Self::ExpireResults => version::RESULT_EXPIRY,
             Self::Trim(_) => version::TENANTS,
+            Self::ForgetOutcomes { .. } => version::BOUNDED_OUTCOMES,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -202,6 +213,7 @@ impl Command {
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
             | Self::RaiseVersion(_)
+            | Self::RaiseTerms(_)
             | Self::Recover(_) => true,
             Self::Registry(op) => match op {
                 RegistryOp::RegisterMember(_)
@@ -212,6 +224,8 @@ impl Command {
                 | RegistryOp::Retire { member: _, is_retired: _ }
                 | RegistryOp::MoveReplicas(_)
                 | RegistryOp::SetZone { .. }
+                | RegistryOp::ReserveGeneration
+                | RegistryOp::MoveNamespace { .. }
                 | RegistryOp::SetTenancy { .. }
                 | RegistryOp::RegisterClient { .. }
                 | RegistryOp::SetDefaultGroup { .. }
@@ -231,6 +245,7 @@ impl Command {
             | Self::Queue { id: _, op: _ }
             | Self::ExpireResults
             | Self::Trim(_)
+            | Self::ForgetOutcomes { .. }
             | Self::ExpireEntries
             | Self::Schedule { .. }
             | Self::FencedMap { name: _, fence: _, op: _ } => false,
@@ -312,6 +327,14 @@ impl Envelope {
     /// Reads the request ID of an encoded envelope without decoding its command.
     pub fn request_of(encoded: &[u8]) -> Option<RequestId> {
         postcard::take_from_bytes(encoded.get(1..)?).ok()?.0
+    }
+
+    /// Returns whether an encoded envelope is a put without a fence. It copies nothing.
+    pub(crate) fn is_put(encoded: &[u8]) -> bool {
+        /// The positions of [`Command::Map`] and [`MapOp::Put`], which are part of the format.
+        const TAGS: (u32, u32) = (5, 0);
+        let start = postcard::take_from_bytes::<(u8, Option<RequestId>, u32, &[u8], u32)>(encoded);
+        start.is_ok_and(|((_version, _request, command, _name, op), _)| (command, op) == TAGS)
     }
 
     /// Encodes the command, prefixed with its [`Command::version`]. Older binaries can read the commands that they

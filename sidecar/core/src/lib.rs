@@ -6,6 +6,7 @@
 //! | [`machine`] | the replicated state machine of a partition: sessions, deduplication, groups, locks, maps, task queues |
 //! | [`command`] | the machine's commands, queries, replies and events, and their encoding |
 //! | [`registry`] | the management group's state: members, partition groups and primitives |
+//! | [`serving`] | the partition group that serves a request that names none |
 //! | [`routing`] | the partition in which a primitive lives |
 //! | [`tenancy`] | the rules and the quota of a partition group |
 //! | [`placement`] | the members that host a partition's replicas |
@@ -31,6 +32,7 @@ pub mod config;
 pub mod cron;
 pub mod due_times;
 pub mod hash;
+mod heap;
 pub mod ids;
 pub mod limits;
 pub mod machine;
@@ -43,6 +45,7 @@ pub mod recovery;
 pub mod registry;
 pub mod rights;
 pub mod routing;
+pub mod serving;
 pub mod slowness;
 pub mod tenancy;
 pub mod timeline;

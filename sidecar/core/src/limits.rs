@@ -284,6 +284,11 @@ pub const NAMES_PER_TRIM: usize = 500;
 /// The read results, and the unread small ones, that a partition may keep under the smallest memory quota. Exceeded: the
 /// oldest are dropped.
 pub const QUOTA_RESULTS_BYTES_MIN: u64 = 256 * 1024;
+/// The bookkeeping that a partition keeps beside its memory quota, for each sidecar that can write to it. A busy sidecar
+/// has 16,384 remembered outcomes. Exceeded: the rest counts against the quota.
+pub const QUOTA_ALLOWANCE_PER_SIDECAR_BYTES: u64 = 4 * 1024 * 1024;
+/// That allowance for all sidecars together. The most outcomes that a partition remembers fit, at their usual size.
+pub const QUOTA_ALLOWANCE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 // ## Cluster
 

@@ -5,19 +5,21 @@
 //! | memory | each partition's leader, before it proposes | the estimates of all partitions of the group |
 //! | names, client sidecars | the management group's state machine | the registry |
 //!
-//! What a partition keeps of its own accord does not count as memory, because applications cannot delete it or do not know
-//! of it. [`Retention`] bounds it instead.
+//! Applications cannot delete what a partition keeps of its own accord. [`Retention`] bounds the part that can be dropped.
+//! The rest is bookkeeping, which counts only beyond an [`Allowance`].
 
 use std::iter::Sum;
+use std::ops::{Add, Sub};
 
-use crate::capacity::WriteClass;
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{Command, GroupOp, LockOp, QueueOp, ScheduleOp, ShardOp};
+use crate::command::Envelope;
 use crate::ids::PartitionGroupName;
-use crate::limits::{QUOTA_RESULTS_BYTES_MIN, QUOTA_UNUSED_NAMES_MIN};
-use crate::machine::{Breakdown, Footprint, Machine};
-use crate::tenancy::Quota;
-use crate::version::FENCED_READS;
+use crate::limits::{
+    QUOTA_ALLOWANCE_BYTES_MAX, QUOTA_ALLOWANCE_PER_SIDECAR_BYTES, QUOTA_RESULTS_BYTES_MIN, QUOTA_UNUSED_NAMES_MIN,
+};
+use crate::machine::{Breakdown, Footprint, Growth, Machine};
+use crate::registry::ClusterRegistry;
+use crate::tenancy::{Access, Quota};
 
 /// The memory of an empty map, or of an empty group with its last term.
 const UNUSED_NAME_BYTES: u64 = 1_000;
@@ -31,48 +33,166 @@ pub struct ChargedMemory {
     pub coordination_bytes: u64,
 }
 
-impl From<Footprint> for ChargedMemory {
-    fn from(Footprint { memory_bytes, retained_bytes, coordination_bytes, .. }: Footprint) -> Self {
-        Self { bytes: memory_bytes - retained_bytes, coordination_bytes }
+impl Add for ChargedMemory {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { bytes: self.bytes + other.bytes, coordination_bytes: self.coordination_bytes + other.coordination_bytes }
+    }
+}
+
+impl Sub for ChargedMemory {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self { bytes: self.bytes - other.bytes, coordination_bytes: self.coordination_bytes - other.coordination_bytes }
     }
 }
 
 impl Sum for ChargedMemory {
     fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
-        parts.fold(Self::default(), |sum, part| Self {
-            bytes: sum.bytes + part.bytes,
-            coordination_bytes: sum.coordination_bytes + part.coordination_bytes,
-        })
+        parts.fold(Self::default(), Add::add)
+    }
+}
+
+/// The bookkeeping that each partition of a group keeps beside the quota, in addition to half the size of its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Allowance {
+    /// Its size.
+    pub bytes: u64,
+}
+
+impl Allowance {
+    /// That of a partition group without a memory quota.
+    pub const UNLIMITED: Self = Self { bytes: u64::MAX };
+
+    /// Returns the allowance for the sidecars that can write to a partition group.
+    pub fn of(registry: &ClusterRegistry, group: &PartitionGroupName) -> Self {
+        let can_use = |identity| registry.access(group, identity) >= Access::Use;
+        let identities = || registry.client_identities.counts();
+        let identified: usize = identities().map(|(_, count)| count).sum();
+        let anonymous = if can_use(None) { registry.clients.len().saturating_sub(identified) } else { 0 };
+        let admitted: usize = identities().filter(|(it, _)| can_use(Some(*it))).map(|(_, count)| count).sum();
+
+        let sidecars = (registry.members.len() + anonymous + admitted) as u64;
+        Self { bytes: QUOTA_ALLOWANCE_BYTES_MAX.min(sidecars * QUOTA_ALLOWANCE_PER_SIDECAR_BYTES) }
+    }
+
+    /// Returns the bookkeeping of a partition that counts against the quota.
+    pub fn excess_bytes(self, footprint: Footprint) -> u64 {
+        footprint.bookkeeping_bytes.saturating_sub(self.bytes).saturating_sub(footprint.data_bytes() / 2)
+    }
+
+    /// Returns what a partition counts against the quota.
+    pub fn charge(self, footprint: Footprint) -> ChargedMemory {
+        let bytes = footprint.data_bytes() + self.excess_bytes(footprint);
+        ChargedMemory { bytes, coordination_bytes: footprint.coordination_bytes }
+    }
+
+    /// Returns the size of the outcomes that a partition remembers at most. Data is refused a whole allowance earlier, so
+    /// only commands that a full group still admits reach it.
+    pub fn outcomes_bytes_max(self, quota_bytes: u64) -> u64 {
+        self.bytes.saturating_mul(2).saturating_add(quota_bytes)
+    }
+}
+
+/// Why a quota does not admit a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuotaRefusal {
+    /// The usage has reached the quota.
+    Full,
+    /// The usage is below the quota, and the command would add so many bytes.
+    TooLarge(u64),
+    /// The command fits only if those in flight add less than predicted.
+    InFlight,
+}
+
+/// A partition group's memory, as the leader of one of its partitions sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Admission {
+    /// The quota.
+    pub quota_bytes: u64,
+    /// The last measurement.
+    pub used: ChargedMemory,
+    /// What the commands that are admitted and not yet applied will add.
+    pub in_flight: ChargedMemory,
+}
+
+impl Admission {
+    /// Admits an encoded put by its length, if that is far from mattering. Returns the most that it adds.
+    pub fn admit_undecoded(self, encoded: &[u8]) -> Option<ChargedMemory> {
+        let bytes = (encoded.len() + Growth::PUT_BYTES) as u64;
+        // An overwrite adds nothing, so such guesses must leave most of the room to others.
+        let is_far = self.in_flight.bytes + bytes <= self.quota_bytes.saturating_sub(self.used.bytes) / 4;
+        (is_far && Envelope::is_put(encoded)).then_some(ChargedMemory { bytes, coordination_bytes: 0 })
+    }
+
+    /// Decides on a command, and returns what it adds.
+    ///
+    /// Data stops at the quota, and the last write may end a quarter above it. Coordination and consumers can always take a
+    /// quarter each. So a full map stops no election, even if it is far above a quota that was lowered.
+    ///
+    /// # Errors
+    /// The command must not be proposed.
+    pub fn admit(self, envelope: &Envelope, machine: &Machine) -> Result<ChargedMemory, QuotaRefusal> {
+        let growth = machine.growth(&envelope.command);
+        let added = match growth {
+            Growth::None => ChargedMemory::default(),
+            Growth::Coordination(bytes) => ChargedMemory { bytes: bytes as u64, coordination_bytes: bytes as u64 },
+            Growth::Data(bytes) | Growth::Consumer(bytes) | Growth::Incidental(bytes) => {
+                ChargedMemory { bytes: bytes as u64, coordination_bytes: 0 }
+            }
+        };
+
+        let (is_full, quarter) = (self.used.bytes >= self.quota_bytes, self.quota_bytes / 4);
+        let fits = |after: ChargedMemory| {
+            let is_within_margin = after.bytes.saturating_sub(self.quota_bytes) <= quarter;
+            match growth {
+                Growth::None => true,
+                Growth::Data(_) => !is_full && is_within_margin,
+                Growth::Coordination(_) => (!is_full && is_within_margin) || after.coordination_bytes <= quarter,
+                Growth::Consumer(_) => is_within_margin || machine.consumers_bytes() + added.bytes <= quarter,
+                Growth::Incidental(_) => is_within_margin,
+            }
+        };
+
+        if fits(self.used + self.in_flight + added) {
+            Ok(added)
+        } else if envelope.request.is_some_and(|request| machine.is_retry(request)) {
+            // A refusal would say that nothing was applied.
+            Ok(ChargedMemory::default())
+        } else if fits(self.used + added) {
+            Err(QuotaRefusal::InFlight)
+        } else if is_full {
+            Err(QuotaRefusal::Full)
+        } else {
+            Err(QuotaRefusal::TooLarge(added.bytes))
+        }
+    }
+
+    /// Puts a refusal into words. `holdings` is the result of [`ChargedMemory::describe`].
+    pub fn rejection(self, refusal: QuotaRefusal, group: &PartitionGroupName, holdings: &str) -> Rejection {
+        const FIX: &str = "delete data, or raise its `quota.memory`";
+        let (code, problem, fix) = match refusal {
+            QuotaRefusal::Full => (ErrorCode::StorageFull, "has reached".to_owned(), FIX),
+            QuotaRefusal::TooLarge(bytes) => {
+                (ErrorCode::StorageFull, format!("has no room for {} more in", format_bytes(bytes)), FIX)
+            }
+            QuotaRefusal::InFlight => {
+                (ErrorCode::Overloaded, "has writes in flight that may fill".to_owned(), "retry later")
+            }
+        };
+        let quota = format_bytes(self.quota_bytes);
+        Rejection::new(
+            code,
+            format!("partition group `{group}` {problem} its memory quota of {quota}: it holds {holdings}; {fix}"),
+        )
     }
 }
 
 impl ChargedMemory {
-    /// Returns whether a partition group with this usage and quota accepts a command.
-    ///
-    /// Groups, locks and schedules can always take a quarter of the quota. So a full map stops no election, even if it is
-    /// far above a quota that was lowered.
-    pub fn admits(self, quota_bytes: u64, command: &Command, machine: &Machine) -> bool {
-        let Some(excess_bytes) = self.bytes.checked_sub(quota_bytes) else { return true };
-        let reserve_bytes = quota_bytes / 4;
-
-        match WriteClass::classify(command, machine) {
-            WriteClass::Data => false,
-            WriteClass::Consumption | WriteClass::Essential => true,
-            WriteClass::Coordination => match command {
-                Command::Queue { id: _, op: QueueOp::Settle { .. } } => excess_bytes < reserve_bytes,
-                _ => !adds_coordination(command, machine) || self.coordination_bytes < reserve_bytes,
-            },
-        }
-    }
-
-    /// Returns the rejection of a command that is not admitted. `remote_bytes` are those that `local` does not cover.
-    pub fn rejection(
-        self,
-        group: &PartitionGroupName,
-        quota_bytes: u64,
-        local: &Breakdown,
-        remote_bytes: u64,
-    ) -> Rejection {
+    /// Says what takes this memory. `local` covers neither the bookkeeping beyond the allowance nor remote partitions.
+    pub fn describe(self, local: &Breakdown, excess_bytes: u64, remote_bytes: u64) -> String {
         let mut parts = Vec::new();
         for (kind, usage) in local.kinds() {
             let (total, name) = (format_bytes(usage.bytes), &usage.largest);
@@ -82,55 +202,19 @@ impl ChargedMemory {
             };
             parts.push((usage.bytes, text));
         }
+        let (fences, maps, name) = (format_bytes(local.fences.bytes), local.fences.count, &local.fences.largest);
+        let fences =
+            format!("{fences} in the fences of {maps} empty maps such as `{name}` (a drop without a fence frees them)");
+        let excess =
+            format!("{} in indexes and in outcomes that are remembered for retries", format_bytes(excess_bytes));
+        parts.extend([(local.fences.bytes, fences), (excess_bytes, excess)]);
         parts.push((local.session_bytes, format!("{} in sessions", format_bytes(local.session_bytes))));
         parts.push((remote_bytes, format!("{} in partitions on other members", format_bytes(remote_bytes))));
 
         parts.retain(|(bytes, _)| *bytes > self.bytes / 100);
         parts.sort();
         let parts: String = parts.iter().rev().flat_map(|(_, text)| [", ", text]).collect();
-        let [used, quota] = [self.bytes, quota_bytes].map(format_bytes);
-        let message = format!(
-            "partition group `{group}` has reached its memory quota of {quota}: it holds {used}{parts}; delete data, or \
-             raise its `quota.memory`"
-        );
-        Rejection::new(ErrorCode::StorageFull, message)
-    }
-}
-
-/// Returns whether a command can enlarge groups, locks or schedules, or add a name. A release or an unfenced deletion
-/// cannot, even if it is repeated and finds nothing to remove.
-fn adds_coordination(command: &Command, machine: &Machine) -> bool {
-    match command {
-        Command::Group { name, op } => match op {
-            // Applications create their group before they drain its queues.
-            GroupOp::Create { config } => config.is_some() && machine.last_event(&name.into()).is_none(),
-            GroupOp::Configure { .. } | GroupOp::Join { .. } | GroupOp::JoinBrief { .. } => true,
-            GroupOp::SetMetadata { metadata, .. } => !metadata.is_empty(),
-            // A member is charged at its join, and all shards when the first is taken.
-            GroupOp::Shards(ShardOp::Take { .. }) => !machine.has_shards(name),
-            GroupOp::Delete
-            | GroupOp::Leave(_)
-            | GroupOp::LeaveAbsent { .. }
-            | GroupOp::Evict { .. }
-            | GroupOp::Release(_)
-            | GroupOp::ReleaseTimedOut(_)
-            | GroupOp::Shards(ShardOp::Release { .. } | ShardOp::GiveUp { .. } | ShardOp::Rebalance)
-            | GroupOp::Suspend { .. }
-            | GroupOp::Resume(_)
-            | GroupOp::StepDown { .. }
-            | GroupOp::StepDownOwn { .. }
-            | GroupOp::Promote { .. }
-            | GroupOp::SetCandidate { .. } => false,
-        },
-        Command::Lock { name: _, op } => {
-            matches!(op, LockOp::Acquire { .. } | LockOp::AcquireShare { .. } | LockOp::Reserve)
-        }
-        Command::Schedule { op, .. } => matches!(op, ScheduleOp::Set(_) | ScheduleOp::SetExclusive(_)),
-        Command::Queue { id, op: QueueOp::Configure(_) } => machine.last_event(&id.into()).is_none(),
-        Command::FencedMap { name, .. } => {
-            machine.version() >= FENCED_READS && machine.last_event(&name.into()).is_none()
-        }
-        _ => false,
+        format_bytes(self.bytes) + &parts
     }
 }
 

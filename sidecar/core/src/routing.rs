@@ -7,6 +7,8 @@ use crate::code::{ErrorCode, Rejection};
 use crate::hash::fnv1a_64;
 use crate::ids::{PartitionGroupName, Primitive};
 use crate::registry::{ClusterRegistry, PartitionGroupRecord};
+pub use crate::serving::FileDefault;
+use crate::serving::{Requester, Source, serving_group};
 
 /// Returns the index, from 1 to `partitions`, of the partition that holds the primitive of this kind and name.
 ///
@@ -32,52 +34,42 @@ fn mix(mut hash: u64) -> u64 {
     hash ^ (hash >> 33)
 }
 
-/// The default partition group in a sidecar's configuration file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileDefault {
-    /// Its name.
-    pub name: PartitionGroupName,
-    /// Whether the operator wrote the file. Such files differ during a rollout, so they yield to the recorded default.
-    pub is_generated: bool,
-}
-
-/// Returns a sidecar's default partition group, which may not exist. A hand-written file wins over the registry's
-/// record, and the record wins over a generated file.
+/// Returns the default partition group that a sidecar's file or registry names. It may not exist.
 pub fn default_group<'a>(
     registry: &'a ClusterRegistry,
     file: Option<&'a FileDefault>,
 ) -> Option<&'a PartitionGroupName> {
-    match file {
-        Some(file) if !file.is_generated || registry.default_group.is_none() => Some(&file.name),
-        _ => registry.default_group.as_ref(),
-    }
+    let (name, source) = serving_group(registry, Requester::Cluster, file)?;
+    (source != Source::OnlyGroup).then_some(name)
 }
 
-/// Returns the partition group of a request (D15): the one that it names, else the [`default_group`], else the only
-/// one.
+/// Returns the partition group of a request (D15): the one that it names, else the [`serving_group`]. A client
+/// sidecar is [shown](ClusterRegistry::shown_to) its namespace's default as the cluster's.
 ///
 /// # Errors
 /// `invalid_argument` for `system`; `partition_group_unknown` if the group does not exist, or none does (S99);
 /// `partition_group_ambiguous` if there are several and no default. The last two list the existing groups.
+/// `forbidden` if the default is that of a removed tenant.
 pub fn resolve(
     registry: &ClusterRegistry,
     file: Option<&FileDefault>,
     requested: Option<&PartitionGroupName>,
 ) -> Result<PartitionGroupName, Rejection> {
-    if let Some(name) = requested.or(default_group(registry, file)) {
-        if name.is_system() {
-            return Err(reserved("partition_group"));
-        }
-        if registry.partition_groups.contains_key(name) {
-            return Ok(name.clone());
-        }
-        return Err(partition_group_unknown(registry, name));
-    }
-    let mut names = registry.partition_groups.keys();
-    match (names.next(), names.next()) {
-        (Some(only), None) => Ok(only.clone()),
-        (None, _) => Err(no_partition_groups()),
-        (Some(_), Some(_)) => Err(Rejection::new(
+    let default = || serving_group(registry, Requester::Cluster, file).map(|(name, _)| name);
+    match requested.or_else(default) {
+        Some(name) if name.is_system() => Err(reserved("partition_group")),
+        Some(name) if registry.partition_groups.contains_key(name) => Ok(name.clone()),
+        // A 404 would read as a missing key.
+        Some(name) if requested.is_none() && registry.is_removed_tenant(name) => Err(Rejection::new(
+            ErrorCode::Forbidden,
+            format!(
+                "partition_group: the default `{name}` was deleted, and no other takes its place; create it again, or move \
+                 the namespace to another partition group"
+            ),
+        )),
+        Some(name) => Err(partition_group_unknown(registry, name)),
+        None if registry.partition_groups.is_empty() => Err(no_partition_groups()),
+        None => Err(Rejection::new(
             ErrorCode::PartitionGroupAmbiguous,
             format!("partition_group: name one of {}, or run `coterie default-partition-group NAME`", list(registry)),
         )),

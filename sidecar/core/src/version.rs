@@ -109,6 +109,12 @@ pub const HALTED_SEQUENCES: u32 = 13;
 pub const EXCLUSIVE_SCHEDULES: u32 = 13;
 /// A token is recorded without a write, and also in a map that does not exist yet.
 pub const FENCED_READS: u32 = 13;
+/// A snapshot stores the value of a broadcast task once, and every member counts it once.
+pub const SHARED_VALUES: u32 = 13;
+/// Deduplication stores no payload of a schedule, and a quota bounds the outcomes that it remembers.
+pub const BOUNDED_OUTCOMES: u32 = 13;
+/// A namespace keeps its default partition group until it is moved, and a move raises terms and tokens.
+pub const NAMESPACE_MOVES: u32 = 13;
 /// A move of replicas can be cancelled.
 pub const CANCELLED_MOVES: u32 = 13;
 /// A retired member without replicas does not count against the limit of members.

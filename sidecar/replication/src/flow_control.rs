@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use coterie_mutants::{Point, rarely};
 
+use crate::quota_ledger::QuotaReservation;
+
 /// Proposals that may be in flight in one partition: ten round trips' worth at the highest measured rate.
 pub(crate) const IN_FLIGHT_MAX: usize = 4_096;
 /// Bytes of commands that may be in flight in one partition.
@@ -23,13 +25,15 @@ pub(crate) struct Permit {
     flow_control: Arc<FlowControl>,
     count: usize,
     bytes: usize,
+    /// Their room in a memory quota.
+    pub(crate) quota: Option<QuotaReservation>,
 }
 
 impl FlowControl {
     /// Reserves capacity for `count` proposals of `bytes` in total. Returns `None` if that would exceed a limit.
     pub(crate) fn try_acquire(self: &Arc<Self>, count: usize, bytes: usize) -> Option<Permit> {
         // The permit is created first, so that dropping it undoes both counts.
-        let permit = Permit { flow_control: self.clone(), count, bytes };
+        let permit = Permit { flow_control: self.clone(), count, bytes, quota: None };
         let proposals = self.proposals.fetch_add(count, Ordering::Relaxed) + count;
         let total = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let is_within_limits = proposals <= IN_FLIGHT_MAX && total <= IN_FLIGHT_BYTES_MAX;

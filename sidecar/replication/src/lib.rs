@@ -48,6 +48,7 @@ mod memory;
 mod options;
 mod partition;
 mod proposer;
+mod quota_ledger;
 mod raft;
 mod replica;
 mod runtime;

@@ -13,14 +13,13 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use coterie_core::timeline::Timeline;
 use coterie_env::Listener;
-use coterie_sidecar_backend::api_backend::Lifecycle;
 
 use crate::applications::presence::Presences;
 use crate::applications::sessions::Sessions;
 use crate::base::shutdown::Shutdown;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::readiness::Probes;
-use crate::cluster::status;
+use crate::cluster::{remote_status, status};
 use crate::services::api::counters::RequestCounters;
 use crate::services::api::gate::Gate;
 use crate::services::api::serve::tcp;
@@ -29,8 +28,10 @@ use crate::transport::tls::Tls;
 mod catalog;
 mod led_partitions;
 mod metrics;
+mod quota_cache;
 
 use led_partitions::LedPartitions;
+use quota_cache::QuotaCache;
 
 /// The media type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -46,7 +47,6 @@ pub(crate) fn serve(sources: Sources, listeners: Vec<Box<dyn Listener>>, shutdow
 #[derive(Clone)]
 pub(crate) struct Sources {
     pub(crate) context: ClusterContext,
-    pub(crate) lifecycle: Arc<dyn Lifecycle>,
     pub(crate) probes: Probes,
     pub(crate) sessions: Sessions,
     pub(crate) presences: Presences,
@@ -60,7 +60,7 @@ fn routes(sources: Sources) -> Router {
         .route("/livez", get(|State(sources): State<Sources>| async move { answer(sources.probes.live()) }))
         .route("/readyz", get(|State(sources): State<Sources>| async move { answer(sources.probes.ready()) }))
         .route("/metrics", get(scrape))
-        .route("/metrics/quotas", get(scrape_quotas))
+        .route("/metrics/quotas", get(scrape_quotas).with_state((sources.context.clone(), QuotaCache::default())))
         .with_state(sources)
 }
 
@@ -109,8 +109,8 @@ async fn scrape(State(sources): State<Sources>) -> Response {
 
 /// Asks the leaders for the quotas that this sidecar may read. It has its own path, so that `/metrics` waits for no peer,
 /// and a scrape of all sidecars has one series for each quota.
-async fn scrape_quotas(State(sources): State<Sources>) -> Response {
-    let quotas = sources.lifecycle.status().await.quotas;
+async fn scrape_quotas(State((context, cache)): State<(ClusterContext, QuotaCache)>) -> Response {
+    let quotas = cache.get(remote_status::collect_quotas(&context)).await;
     ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics::render_quotas(&quotas)).into_response()
 }
 

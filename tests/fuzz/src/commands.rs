@@ -99,6 +99,7 @@ pub fn envelopes() -> Vec<Envelope> {
         Command::ExpireSessions(vec![SessionId(2)]),
         Command::RaiseVersion(1),
         Command::Recover(1),
+        Command::RaiseTerms(1),
     ];
     requests(commands.into_iter())
 }

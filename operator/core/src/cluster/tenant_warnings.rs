@@ -1,6 +1,8 @@
 //! Warns of partition groups that serve other pods than the spec suggests.
 
 use coterie_core::config::{CONSENSUS_GROUP, DATA_GRID_GROUP};
+use coterie_core::serving::{self, Requester};
+use coterie_core::tenancy::Tenancy;
 use coterie_crds::cluster::Leader;
 use coterie_crds::reason::Reason;
 
@@ -40,10 +42,11 @@ fn groups(view: &MembersView) -> impl Iterator<Item = &String> {
 fn leader_problem(cluster: &ValidatedCluster, leader: &Leader, view: &MembersView) -> Option<String> {
     let service = &leader.service;
     let Some(name) = &leader.partition_group else {
-        let default = view.default_group()?;
-        let is_tenants_default =
-            |name: &String| view.tenancy(name).is_some_and(|it| it.default_namespaces().next().is_some());
-        let other = groups(view).find(|name| *name != default && is_tenants_default(name))?;
+        let default = serving::group_of(view, Requester::Cluster)?;
+        let with_rule = groups(view).filter_map(|name| view.tenancy(name)).flat_map(Tenancy::default_namespaces);
+        let namespaces = with_rule.chain(view.held_defaults().iter().map(|held| held.namespace.as_str()));
+        let mut of_clients = namespaces.filter_map(|namespace| serving::group_of(view, Requester::Client(namespace)));
+        let other = of_clients.find(|name| *name != default && view.group(name).is_some())?;
         return Some(format!(
             "is not set, so the Service `{service}` follows the leader in `{default}`, although pods also default to `{other}`: name the one that you mean"
         ));

@@ -77,7 +77,7 @@ impl Decision {
     /// Holds back what needs a valid spec of the Cluster: placing partitions, and maintaining dedicated pods.
     pub fn with_invalid_cluster(self, group: &PartitionGroup) -> Self {
         let cause = format!(
-            "the spec of the Cluster `{}` is invalid, so only spec.clients and spec.quota are applied: correct the Cluster",
+            "the spec of the Cluster `{}` is invalid, so only spec.clients and spec.quota of existing groups are applied: correct the Cluster",
             group.spec.cluster_ref.name
         );
         match (self, group.spec.dedicated.is_some()) {
@@ -150,6 +150,12 @@ pub fn decide_unreadable(group: &PartitionGroup, cause: &str) -> Decision {
 /// Like [`Decision::has_rules`], for a `group` whose Cluster this version cannot parse.
 pub fn has_rules_without_cluster(group: &PartitionGroup, siblings: &[PartitionGroup]) -> bool {
     rules::are_declared(group) && conflict(group, siblings, None).is_none()
+}
+
+/// Returns whether a group's rules are maintained while its Cluster's spec is invalid. A new group cannot be created then,
+/// and its rules would give running pods a default that does not exist.
+pub fn has_rules_in_invalid_cluster(group: &PartitionGroup, view: &MembersView) -> bool {
+    view.group(group.group_name()).is_some() || view.tenancy(group.group_name()).is_some()
 }
 
 fn hibernated(cluster_name: &str) -> String {

@@ -1,6 +1,7 @@
 //! The pure part of the PartitionGroup controller.
 
 pub mod decide;
+pub mod moves;
 pub mod rules;
 pub mod status;
 pub mod tenant_status;

@@ -26,6 +26,12 @@ impl RulesObstacle {
         Self { reason, message: format!("spec.clients and spec.quota are not in effect: {cause}") }
     }
 
+    /// Returns the obstacle after a request to move a namespace, unless that has succeeded.
+    pub fn from_move(namespace: &str, outcome: &AdminOutcome) -> Option<Self> {
+        let (AdminOutcome::RetryLater(cause) | AdminOutcome::Rejected(cause)) = outcome else { return None };
+        Some(Self { reason: Reason::DefaultHeld, message: format!("the move of `{namespace}` waits: {cause}") })
+    }
+
     /// Returns the obstacle after a request to record the rules, unless that has succeeded.
     pub fn from_outcome(outcome: &AdminOutcome) -> Option<Self> {
         match outcome {

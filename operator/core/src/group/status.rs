@@ -59,7 +59,7 @@ pub fn status(
         | Decision::RemoveFinalizer => None,
     };
     let mut service = service(decision, outcome, known, group).with_rollout(rollout, known);
-    let held = tenant_status::held_defaults(view, |held| held.next_partition_group == group.group_name());
+    let held = super::moves::describe_waiting(view, |held| held.next_partition_group == group.group_name());
     if let Some(message) =
         held.filter(|_| service.ready.status == ConditionStatus::True && group.spec.clients.is_some())
     {

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use coterie_core::serving::{self, Requester};
 use coterie_crds::reason::Reason;
 use coterie_crds::tenancy::{Access, DefaultFor, Usage};
 use coterie_crds::{Cluster, PartitionGroup, PartitionGroupStatus};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::rules;
+use super::{moves, rules};
 use crate::cluster::tenant_warnings;
 use crate::condition::{self, ConditionUpdate, Warning};
 use crate::issue;
-use crate::members::{Group, HeldDefault, MembersView};
+use crate::members::{Group, MembersView};
 use crate::ownership::Owner;
 
 /// How long the usage stays as it is. Each write of a status triggers a reconciliation, which would find new numbers.
@@ -48,15 +49,6 @@ pub(super) fn usage(known: Option<&Group>, previous: Option<&Usage>, now: Timest
     Some(previous.filter(stays).cloned().unwrap_or_else(|| at(Time(now))))
 }
 
-/// Describes the matching namespaces that keep a former default, if there are any.
-pub(super) fn held_defaults(view: &MembersView, matches: impl Fn(&HeldDefault) -> bool) -> Option<String> {
-    let held = view.held_defaults().iter().filter(|held| matches(held));
-    let each: Vec<String> = held.map(|held| format!("{} keeps `{}`", held.namespace, held.partition_group)).collect();
-    let cause = "a namespace keeps its former default partition group while it has client sidecars";
-    let fix = "scale all its workloads with a sidecar to 0, and then back";
-    (!each.is_empty()).then(|| format!("{cause} ({}): {fix}", condition::list_some(&each, ", ")))
-}
-
 /// Adds the condition Warning to the status of a group with rules or a quota, or of one that is open beside tenants.
 pub fn add_warning(
     status: &mut PartitionGroupStatus,
@@ -74,7 +66,8 @@ pub fn add_warning(
     let found = [
         status.usage.as_ref().and_then(|usage| filling_up(name, usage, view)),
         not_admitted(group, cluster),
-        held_defaults(view, |held| held.partition_group == name).map(|message| (Reason::DefaultHeld, message)),
+        moves::describe_waiting(view, |held| held.partition_group == name)
+            .map(|message| (Reason::DefaultHeld, message)),
         members_use_other_default(group, cluster, view),
         open,
     ];
@@ -103,12 +96,18 @@ fn filling_up(name: &str, usage: &Usage, view: &MembersView) -> Option<Warning> 
 /// Warns if the clients of the Cluster's namespace default to this group, and the members' application does not.
 fn members_use_other_default(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Option<Warning> {
     let namespace = cluster.metadata.namespace.as_ref()?;
-    let index = group.spec.clients.as_ref()?.iter().position(|rule| rule.is_default && rule.namespace == *namespace)?;
+    let is_wanted = group.spec.clients.iter().flatten().any(|rule| rule.is_default && rule.namespace == *namespace);
+    let is_used = serving::group_of(view, Requester::Client(namespace)).is_some_and(|name| name == group.group_name());
+    if !is_wanted && !is_used {
+        return None;
+    }
+
     let has_application = cluster.spec.template.as_ref()?.0["spec"]["containers"][0].is_object();
-    let of_members = view.default_group().filter(|name| has_application && *name != group.group_name())?;
+    let of_members =
+        serving::group_of(view, Requester::Cluster).filter(|name| has_application && *name != group.group_name())?;
 
     let message = format!(
-        "spec.clients[{index}].default applies only to the client sidecars of `{namespace}`, and the application in the Cluster's pods uses `{of_members}`, so each elects its own leaders: make `{of_members}` this namespace's default, or move the client pods to another namespace"
+        "spec.clients[].default applies only to the client sidecars of `{namespace}`, and the application in the Cluster's pods uses `{of_members}`, so each elects its own leaders: make `{of_members}` this namespace's default, or move the client pods to another namespace"
     );
     Some((Reason::MembersUseOtherDefault, message))
 }

@@ -6,7 +6,7 @@ use coterie_crds::{ClusterStatus, PartitionGroup, PartitionGroupStatus};
 use coterie_operator_core::cluster::{ObservedState, restore};
 use coterie_operator_core::group::rules::{self, RulesObstacle};
 use coterie_operator_core::group::status::{self, Rollout};
-use coterie_operator_core::group::{Decision, decide, tenant_status};
+use coterie_operator_core::group::{Decision, decide, moves, tenant_status};
 use coterie_operator_core::issue::{self, IssuePolicy};
 use coterie_operator_core::members::{AdminOutcome, HeldDefault, MemberReport, MembersView, SYSTEM};
 use coterie_operator_core::tenancy::{Access, ClientIdentity, Tenancy};
@@ -313,4 +313,48 @@ fn an_invalid_cluster_holds_back_new_groups_and_dedicated_pods_but_no_rules() {
     assert!(matches!(decided(group("new", json!({}))), Decision::ClusterNotReady(_)));
     assert!(matches!(decided(deleted(dedicated())), Decision::DeleteLater(_)));
     assert!(decide::has_rules_without_cluster(&web(), &[]) && !decide::has_rules_without_cluster(&dedicated(), &[]));
+
+    let has_rules = |name| decide::has_rules_in_invalid_cluster(&group(name, json!({"clients": []})), &view(&running));
+    assert_eq!((has_rules("web"), has_rules("new")), (true, false));
+}
+
+/// Returns a report in which `web` waits for its move, `gone` was removed, and the Cluster's default is `raft`.
+fn report_with_holds() -> MemberReport {
+    let held = [["web", "raft", "web"], ["gone", "deleted", ""]].map(|names| {
+        let [namespace, partition_group, next_partition_group] = names.map(str::to_owned);
+        HeldDefault { namespace, partition_group, next_partition_group }
+    });
+    MemberReport {
+        machine_version: Some(version::NAMESPACE_MOVES),
+        default_group: Some("raft".to_owned()),
+        held_defaults: held.into(),
+        ..report(&[web(), group("raft", json!({}))])
+    }
+}
+
+#[test]
+fn a_namespace_moves_only_by_an_annotation_of_its_next_default_which_then_ends() {
+    let annotated = |mut group: PartitionGroup| {
+        group.metadata.annotations = Some([("coterie.dev/move-namespaces".to_owned(), "web, gone".to_owned())].into());
+        group
+    };
+    let mut running = report_with_holds();
+    assert_reports(&status_at(&web(), &running, 0), "Ready", Reason::DefaultHeld, "`coterie.dev/move-namespaces: web`");
+    assert!(moves::due(&web(), &view(&running)).is_empty());
+    assert_eq!(moves::due(&annotated(web()), &view(&running)), ["web"]);
+    assert_eq!(moves::due(&annotated(group("raft", json!({}))), &view(&running)), ["gone"]);
+    assert_eq!(moves::remaining(&annotated(web()), &view(&running)), None);
+
+    running.held_defaults.remove(0);
+    assert_eq!(moves::remaining(&annotated(web()), &view(&running)), Some(vec!["gone"]));
+}
+
+#[test]
+fn a_published_leader_is_in_doubt_only_once_a_namespace_has_moved() {
+    let spec = json!({"leaders": [{"service": "boss", "group": "workers", "ports": [{"port": 80}]}]});
+    let warns = |report: &MemberReport| {
+        fixtures::message(&cluster_status(spec.clone(), report), "Warning").contains("spec.leaders[0]")
+    };
+    assert!(!warns(&report_with_holds()));
+    assert!(warns(&MemberReport { held_defaults: Vec::new(), ..report_with_holds() }));
 }

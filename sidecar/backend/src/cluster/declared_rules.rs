@@ -8,6 +8,7 @@ use std::time::Duration;
 use coterie_core::command::RegistryOp;
 use coterie_core::config::Security;
 use coterie_core::config::builder::DeclaredTenancy;
+use coterie_core::serving::DefaultRecords as _;
 use coterie_core::tenancy::Tenancy;
 use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
 

@@ -13,7 +13,7 @@ use coterie_core::command::RegistryOp;
 use coterie_core::config::{Config, Security};
 use coterie_core::registry::ClusterRegistry;
 use coterie_core::routing::{self, FileDefault};
-use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
+use coterie_core::{ErrorCode, PartitionGroupName, Rejection, validate, version};
 
 use crate::base::deadline::Deadline;
 use crate::base::limits;
@@ -33,7 +33,7 @@ fn is_generated(config: &Config) -> bool {
 /// default for registered sidecars, but this one may have been cut off for so long that it was unregistered.
 pub(super) fn is_moved(context: &ClusterContext, known: &ClusterRegistry, next: &ClusterRegistry) -> bool {
     let file = from_config(context.config());
-    let is_tenant = context.is_client() && (known.has_rules() || next.has_rules());
+    let is_tenant = context.is_client() && (known.has_tenants() || next.has_tenants());
     let Some(next) = routing::default_group(next, file.as_ref()).filter(|_| is_tenant) else { return false };
     routing::resolve(known, file.as_ref(), None).is_ok_and(|used| used != *next)
 }
@@ -51,7 +51,7 @@ pub(super) async fn follow(context: ClusterContext) {
         let view = changed.await;
         known.clone_from(&view.registry.default_group);
         // The operator's file names the cluster's default, which that of a namespace replaces.
-        let is_tenant = file.is_generated && context.is_client() && view.registry.has_rules();
+        let is_tenant = file.is_generated && context.is_client() && view.registry.has_tenants();
         if let Some(recorded) = known.as_ref().filter(|recorded| **recorded != file.name && !is_tenant) {
             tracing::warn!(
                 file = %file.name,
@@ -140,6 +140,13 @@ pub(crate) async fn set(
             );
             return Err(Rejection::new(ErrorCode::NotEmpty, message));
         }
+    }
+
+    let former = routing::default_group(&view.registry, file.as_ref()).or(present.as_ref().ok());
+    let is_change = former.is_some_and(|former| former != name) && !name.is_system();
+    if is_change && view.machine_version >= version::NAMESPACE_MOVES {
+        validate::name("name", name.as_str())?;
+        super::namespace_moves::raise_terms(context, name, deadline).await?;
     }
     record(context, name, false, deadline).await?;
     if view.registry.default_group.as_ref() != Some(name) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coterie_core::command::{Command, Envelope, RegistryOp};
-use coterie_core::quota::{ChargedMemory, Retention};
+use coterie_core::quota::{Allowance, ChargedMemory, Retention};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId};
 use coterie_proto::v1;
 use coterie_replication::{MemoryQuota, Partition};
@@ -27,7 +27,7 @@ pub(super) fn apply(context: &ClusterContext) {
         let bytes = view.registry.quota(&group).memory_bytes;
         if replicas.iter().any(|replica| replica.memory_quota().map(|quota| quota.bytes) != bytes) {
             let remote = replicas.iter().find_map(Partition::memory_quota).map(|quota| quota.remote);
-            MemoryQuota::set(&replicas, bytes, remote.unwrap_or_default());
+            MemoryQuota::set(&replicas, bytes, Allowance::of(&view.registry, &group), remote.unwrap_or_default());
         }
     }
 }
@@ -50,7 +50,8 @@ pub(super) async fn follow_usage(context: ClusterContext) {
         if let Ok(view) = context.cluster_view().view() {
             for (group, replicas) in hosted_groups(&context) {
                 let others = remote.iter().filter(|(id, _)| id.group == group).map(|(_, used)| *used).sum();
-                MemoryQuota::set(&replicas, view.registry.quota(&group).memory_bytes, others);
+                let allowance = Allowance::of(&view.registry, &group);
+                MemoryQuota::set(&replicas, view.registry.quota(&group).memory_bytes, allowance, others);
             }
         }
         context.ticker().next_multiple(INTERVAL).await;
@@ -77,10 +78,25 @@ pub(super) async fn trim_retained(context: ClusterContext) {
             let partitions = view.registry.group(&id.group).map_or(1, |group| group.partitions.len());
             let Some(retention) = Retention::under(&view.registry.quota(&id.group), partitions) else { continue };
 
+            forget_outcomes(&partition).await;
+
             let state = (retention, partition.with_machine(|machine| machine.revision()));
             if before.get(&id) == Some(&state) || trim(&context, &partition, retention).await {
                 checked.insert(id, state);
             }
+        }
+    }
+}
+
+/// Holds the outcomes that a partition remembers to [`Allowance::outcomes_bytes_max`].
+async fn forget_outcomes(partition: &Partition) {
+    let Some(bytes_max) = partition.memory_quota().map(|it| it.allowance.outcomes_bytes_max(it.bytes)) else { return };
+    for _ in 0..TRIMS_MAX {
+        let Some(command) = partition.with_machine(|machine| machine.forgetting_due(bytes_max)) else { return };
+
+        let body = Envelope { request: None, command }.encode().into();
+        if let Err(error) = partition.propose_from_reserve(body, Duration::from_millis(limits::STALL_MS)).await {
+            return tracing::debug!(partition = %partition.id(), ?error, "forgetting outcomes failed, retrying");
         }
     }
 }

@@ -65,6 +65,7 @@ pub(super) fn without_tables(registry: &ClusterRegistry) -> ClusterRegistry {
         tenancies: registry.tenancies.clone(),
         held_defaults: registry.held_defaults.clone(),
         client_identities: Default::default(),
+        default_users: Default::default(),
     }
 }
 

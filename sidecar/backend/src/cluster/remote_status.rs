@@ -19,7 +19,7 @@ use crate::transport::client::to_wire;
 /// without a local replica.
 pub(crate) async fn collect(context: &ClusterContext) -> v1::StatusResponse {
     let (clients, mut replicas) = tokio::join!(ask_for_clients(context), ask_leaders(context));
-    let mut status = status::collect(context);
+    let mut status = v1::StatusResponse { quotas: merge_quotas(context, &replicas), ..status::collect(context) };
 
     status.members.extend(clients.unwrap_or_default().into_iter().map(|client| {
         let peer::ClientSidecar { name, zone, version, reachable } = client;
@@ -30,7 +30,6 @@ pub(crate) async fn collect(context: &ClusterContext) -> v1::StatusResponse {
     status.members.dedup_by(|a, b| a.name == b.name);
 
     for group in &mut status.partition_groups {
-        let is_hosted = group.partitions.iter().any(|partition| partition.local);
         for partition in group.partitions.iter_mut().filter(|partition| !partition.local) {
             let id = PartitionId { group: group.name.as_str().into(), index: partition.partition };
             if let Some(replica) = replicas.remove(&(partition.leader.as_str().into(), id)) {
@@ -39,15 +38,34 @@ pub(crate) async fn collect(context: &ClusterContext) -> v1::StatusResponse {
                 }
                 // The registry counts the losses of a partition in memory.
                 partition.data_losses = partition.data_losses.max(replica.data_losses);
-
-                for peer::QuotaUsage { resource, used, limit } in replica.quotas.into_iter().filter(|_| !is_hosted) {
-                    status.quotas.push(v1::QuotaUsage { partition_group: group.name.clone(), resource, used, limit });
-                }
             }
         }
     }
-    status.quotas.sort_by(|a, b| a.partition_group.cmp(&b.partition_group));
     status
+}
+
+/// Returns the quotas that this sidecar may read, without the rest of a status.
+pub async fn collect_quotas(context: &ClusterContext) -> Vec<v1::QuotaUsage> {
+    merge_quotas(context, &ask_leaders(context).await)
+}
+
+/// Returns the quotas of the hosted partition groups, and those that the leaders of the others report.
+fn merge_quotas(
+    context: &ClusterContext,
+    reports: &BTreeMap<(MemberName, PartitionId), peer::ReplicaHealth>,
+) -> Vec<v1::QuotaUsage> {
+    let mut quotas = super::quotas::usage(context);
+    for ((member, id), report) in reports.iter().filter(|(_, report)| !report.quotas.is_empty()) {
+        let leads = context.cluster_view().leader(id).is_some_and(|leader| leader.member == *member);
+        if leads && !quotas.iter().any(|known| known.partition_group == id.group.0) {
+            for peer::QuotaUsage { resource, used, limit } in report.quotas.clone() {
+                quotas.push(v1::QuotaUsage { partition_group: id.group.0.clone(), resource, used, limit });
+            }
+        }
+    }
+
+    quotas.sort_by(|a, b| a.partition_group.cmp(&b.partition_group));
+    quotas
 }
 
 async fn ask_for_clients(context: &ClusterContext) -> Option<Vec<peer::ClientSidecar>> {

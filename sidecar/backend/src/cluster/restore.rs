@@ -69,9 +69,11 @@ pub(crate) async fn begin(
         propose(context, RestoreOp::AddPrimitives { generation, primitives: batch.to_vec() }).await?;
     }
     plan.generation = generation;
-    let plan = match backup.tenancies.is_empty() {
+    let has_moves = view.machine_version >= version::NAMESPACE_MOVES;
+    let held_defaults = if has_moves { backup.held_defaults.clone() } else { backup.withdrawn_defaults() };
+    let plan = match backup.tenancies.is_empty() && held_defaults.is_empty() {
         true => command::encode(&plan),
-        false => command::encode(&(plan, &backup.tenancies, backup.withdrawn_defaults())),
+        false => command::encode(&(plan, &backup.tenancies, held_defaults)),
     };
     Ok(BeginRestoreResponse { generation, plan: plan.into(), ..response })
 }
@@ -186,9 +188,7 @@ pub(crate) async fn stage(
 /// Puts the restored partitions into service, together with their rules. `plan` is from [`begin`].
 pub(crate) async fn finish(context: &ClusterContext, plan: &[u8]) -> Result<(), Rejection> {
     let (generation, op) = match command::decode::<(RestorePlan, _, _)>("plan", plan) {
-        Ok((plan, tenancies, withdrawn)) => {
-            (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies, withdrawn))
-        }
+        Ok((plan, tenancies, held)) => (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies, held)),
         Err(_) => {
             let plan: RestorePlan = command::decode("plan", plan).map_err(|error| invalid("plan", error))?;
             (plan.generation, RestoreOp::Finish(plan))

@@ -114,7 +114,10 @@ impl TopologyPublisher {
     ) -> Result<impl Stream<Item = peer::Topology> + use<>, Status> {
         let checked = tenancy::view_for(context, &viewer)?;
         let mut state = self.lock();
-        let current = state.current.as_ref().filter(|(view, _)| view.registry.tenancies == checked.registry.tenancies);
+        let current = state.current.as_ref().filter(|(view, _)| {
+            view.registry.tenancies == checked.registry.tenancies
+                && view.registry.held_defaults == checked.registry.held_defaults
+        });
         let (view, _) = current.ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
         version::require("a subscription", version::CLIENT_FLEETS, view.machine_version)
             .map_err(|rejection| Status::unimplemented(rejection.message))?;

@@ -330,6 +330,16 @@ impl Admin for Service {
         set.map(|()| Response::new(admin::SetDefaultPartitionGroupResponse {})).map_err(to_status)
     }
 
+    async fn move_namespace(
+        &self,
+        request: Request<admin::MoveNamespaceRequest>,
+    ) -> RpcResult<admin::MoveNamespaceResponse> {
+        let admin::MoveNamespaceRequest { namespace, partition_group } = from_operator(&self.context, request)?;
+        let to = PartitionGroupName(partition_group);
+        let moved = cluster::namespace_moves::move_namespace(&self.context, &namespace, &to, self.deadline()).await;
+        moved.map(|()| Response::new(admin::MoveNamespaceResponse {})).map_err(to_status)
+    }
+
     async fn set_tenancy(&self, request: Request<admin::SetTenancyRequest>) -> RpcResult<admin::SetTenancyResponse> {
         let admin::SetTenancyRequest { partition_group, tenancy } = from_operator(&self.context, request)?;
         let (name, tenancy) = (PartitionGroupName(partition_group), tenancy::from_wire(tenancy).map_err(to_status)?);

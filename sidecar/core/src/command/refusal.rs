@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::code::{ErrorCode, Rejection};
-use crate::ids::{GroupName, PartitionGroupName};
+use crate::ids::{GroupName, MemberName, PartitionGroupName};
 
 /// Why the state machine has rejected a command for good.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +55,20 @@ pub enum Refusal {
         /// The token in the entry.
         seen: u64,
     },
+    /// A namespace would move to a partition group that is not meant to be its default.
+    NotNextDefault {
+        /// The namespace.
+        namespace: String,
+        /// The partition group.
+        to: PartitionGroupName,
+    },
+    /// A namespace would move while it has client sidecars.
+    NamespaceRunning {
+        /// The namespace.
+        namespace: String,
+        /// One of the sidecars.
+        sidecar: MemberName,
+    },
 }
 
 impl From<Refusal> for Rejection {
@@ -80,6 +94,20 @@ impl From<Refusal> for Rejection {
                      remove `default` from its rule there first"
                 );
                 Self::new(ErrorCode::ExistsDifferently, message)
+            }
+            Refusal::NotNextDefault { namespace, to } => {
+                let message = format!(
+                    "partition_group: `{to}` is not the next default of the namespace {namespace:?}; give it a rule with \
+                     `default` for that namespace first"
+                );
+                Self::new(ErrorCode::InvalidArgument, message)
+            }
+            Refusal::NamespaceRunning { namespace, sidecar } => {
+                let message = format!(
+                    "namespace: `{namespace}` has client sidecars, such as `{sidecar}`, so one name could have two leaders; \
+                     stop them all for the move"
+                );
+                Self::new(ErrorCode::NotEmpty, message)
             }
             Refusal::BroadcastInSequence => Self::new(
                 ErrorCode::InvalidArgument,

@@ -143,6 +143,17 @@ pub enum RegistryOp {
         /// The identity in its certificate.
         identity: ClientIdentity,
     },
+    /// Replies with a generation above that of every term and token so far.
+    ReserveGeneration,
+    /// Ends the hold on a namespace's former default. Idempotent; refused while the namespace has a client sidecar.
+    MoveNamespace {
+        /// The namespace.
+        namespace: String,
+        /// The default that it has without the hold.
+        to: PartitionGroupName,
+        /// The reserved generation to which the terms of `to` were raised. `overloaded` unless it is still the newest.
+        generation: u64,
+    },
 }
 
 impl RegistryOp {
@@ -152,6 +163,7 @@ impl RegistryOp {
             Self::SetTenancy { .. }
             | Self::RegisterClient { .. }
             | Self::Restore(RestoreOp::FinishWithTenancies(..)) => version::TENANTS,
+            Self::ReserveGeneration | Self::MoveNamespace { .. } => version::NAMESPACE_MOVES,
             Self::EvictPrimitives { .. } => version::UNUSED_NAMES,
             Self::Restore(RestoreOp::Begin(_) | RestoreOp::AddPrimitives { .. } | RestoreOp::Finish(_)) => {
                 version::TIMELINES

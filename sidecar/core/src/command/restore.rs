@@ -26,7 +26,7 @@ pub enum RestoreOp {
     /// Creates the partition groups. Each of their replicas must have received its state.
     Finish(RestorePlan),
     /// [`RestoreOp::Finish`] for a backup with rules or quotas. Those that the cluster has already stay. The last
-    /// field has the withdrawn defaults of namespaces.
+    /// field has the held defaults of namespaces.
     FinishWithTenancies(RestorePlan, BTreeMap<PartitionGroupName, Arc<Tenancy>>, BTreeMap<String, PartitionGroupName>),
 }
 

@@ -74,6 +74,16 @@ pub enum Recurrence {
     },
 }
 
+impl Recurrence {
+    /// Returns the length of its texts.
+    pub(crate) fn text_bytes(&self) -> usize {
+        match self {
+            Self::Interval(_) => 0,
+            Self::Cron { expression, time_zone } => expression.len() + time_zone.len(),
+        }
+    }
+}
+
 /// What a schedule does about the due times of an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MissedPolicy {

@@ -22,10 +22,12 @@
 //! |---|---|
 //! | replies, and permanent rejections (`Retry::Never`) with their text | retryable rejections (`Retry::Later`): nothing was applied |
 //! | a group's view without its members | the members: 128 views of a large group per client would not fit in memory |
+//! | a schedule without its payload | the payload, which the retry carries |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +42,7 @@ use crate::limits::{
 };
 use crate::{validate, version};
 
+mod memory;
 mod refresh;
 
 /// The most clients whose old results are dropped in one sweep. A sweep runs for each new client and every
@@ -114,11 +117,11 @@ impl Client {
         follows.then_some(())
     }
 
-    /// Drops the result of the oldest request.
-    fn drop_first(&mut self) {
-        if let Some((request, _)) = self.results.0.pop_front() {
-            self.floor = self.floor.max(request);
-        }
+    /// Drops the result of the oldest request. Returns the memory that its outcome had.
+    fn drop_first(&mut self) -> usize {
+        let Some((request, stored)) = self.results.0.pop_front() else { return 0 };
+        self.floor = self.floor.max(request);
+        stored.heap_bytes()
     }
 
     /// Returns the highest request that was applied.
@@ -188,11 +191,13 @@ pub(super) struct Dedup {
     index: ClientIndex,
     /// The number of results of all clients; not in a snapshot.
     results: usize,
+    /// The memory of those results; not in a snapshot.
+    results_bytes: usize,
 }
 
 impl PartialEq for Dedup {
     fn eq(&self, other: &Self) -> bool {
-        let Self { horizon_ms, clients, index: _, results: _ } = self;
+        let Self { horizon_ms, clients, index: _, results: _, results_bytes: _ } = self;
         *horizon_ms == other.horizon_ms && *clients == other.clients
     }
 }
@@ -209,6 +214,7 @@ impl Dedup {
     /// request.
     pub(super) fn restore(&mut self, id: u128, client: Client) -> Option<()> {
         self.results += client.results.0.len();
+        self.results_bytes += client.results.heap_bytes();
         let is_known = client.newest() > 0 && self.index.insert(id, &client);
         (is_known && self.clients.push(id, Arc::new(client))).then_some(())
     }
@@ -289,10 +295,13 @@ impl Dedup {
         };
         let client = Arc::make_mut(client);
         let before = client.results.0.len();
-        client.results.insert(request.request, StoredOutcome { fingerprint, outcome: without_members(outcome) });
+        let stored = StoredOutcome { fingerprint, outcome: stored_form(outcome, context.version) };
+        self.results_bytes = self.results_bytes + stored.heap_bytes() - client.results.slots_bytes();
+        client.results.insert(request.request, stored);
         while client.results.0.len() > RESULTS_PER_CLIENT_MAX {
-            client.drop_first();
+            self.results_bytes -= client.drop_first();
         }
+        self.results_bytes += client.results.slots_bytes();
         self.results = self.results + client.results.0.len() - before;
         if before == 0 {
             self.index.insert(request.client, client);
@@ -324,6 +333,12 @@ impl Dedup {
         }
     }
 
+    /// Applies [`crate::command::Command::ForgetOutcomes`].
+    pub(super) fn forget(&mut self, clients: u32) -> Reply {
+        self.drop_old_results(u64::MAX, EXPIRIES_PER_COMMAND_MAX.min(clients as usize));
+        Reply::Done
+    }
+
     /// Moves the clients to new allocations. Those that outlast a fleet lie scattered over the allocator's pages, and would
     /// keep ten times their size resident.
     fn reallocate(&mut self) {
@@ -347,6 +362,7 @@ impl Dedup {
             let Some((newest, id)) = self.oldest_with_results() else { return };
             let Some(client) = self.clients.get_mut(&id).filter(|_| is_old(newest, proposed_ms)) else { return };
             self.results -= client.results.0.len();
+            self.results_bytes -= client.results.heap_bytes();
             *client = Arc::new(Client { floor: newest, results: Results::default() });
             self.index.insert(id, client);
         }
@@ -388,7 +404,10 @@ impl Dedup {
     /// Forgets a client, and raises the horizon past its requests.
     fn evict(&mut self, (newest, id): (u128, u128)) {
         self.index.remove(id);
-        self.results -= self.clients.remove(&id).map_or(0, |client| client.results.0.len());
+        if let Some(client) = self.clients.remove(&id) {
+            self.results -= client.results.0.len();
+            self.results_bytes -= client.results.heap_bytes();
+        }
         self.horizon_ms = self.horizon_ms.max(issued_ms(newest)).max(1);
     }
 }
@@ -412,8 +431,13 @@ fn expired(request: RequestId, now_ms: u64) -> Rejection {
 }
 
 /// Returns the outcome to store. It has no group members, except the one that joined, without its metadata.
-fn without_members(outcome: &Outcome) -> Outcome {
+fn stored_form(outcome: &Outcome, machine_version: u32) -> Outcome {
     match outcome {
+        Ok(Reply::Schedule(schedule)) if machine_version >= version::BOUNDED_OUTCOMES => {
+            let mut stored = schedule.clone();
+            stored.spec.value = Bytes::new();
+            Ok(Reply::Schedule(stored))
+        }
         Ok(Reply::Joined(joined)) => {
             let (id, view) = joined.as_ref();
             let mut stored = view_without_members(view);
@@ -421,6 +445,7 @@ fn without_members(outcome: &Outcome) -> Outcome {
                 member.metadata.clear();
                 member
             }));
+            stored.members.shrink_to_fit();
             Ok(Reply::Joined(Box::new((*id, stored))))
         }
         Ok(Reply::Group(view)) => Ok(Reply::Group(Box::new(view_without_members(view)))),

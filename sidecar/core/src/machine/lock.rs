@@ -35,7 +35,7 @@ mod commands;
 pub(super) struct LockRequest {
     pub(super) token: Token,
     pub(super) session: SessionId,
-    sidecar: MemberName,
+    pub(super) sidecar: MemberName,
     /// `None` requests the whole lock. A snapshot stores it beside the request.
     #[serde(skip)]
     pub(super) share: Option<Share>,

@@ -11,7 +11,6 @@ use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
-use super::footprint::{Footprint, Overhead};
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::listing::page;
@@ -25,6 +24,7 @@ use crate::{validate, version};
 
 mod commands;
 mod lifetimes;
+mod memory;
 mod shard_fences;
 mod transactions;
 
@@ -32,8 +32,6 @@ use lifetimes::LifetimeIndex;
 
 /// A partition drops its unused maps whenever it has grown to a multiple of this, which amortizes the scan.
 const MAPS_PER_SWEEP: usize = 10_000;
-/// The entries from which the size of one map is estimated.
-const SAMPLED_ENTRIES: usize = 1_000;
 
 const _: () = assert!(MAPS_MAX.is_multiple_of(MAPS_PER_SWEEP));
 
@@ -80,14 +78,6 @@ impl Maps {
         self.shard_fences += map.shard_fence_count();
         map.lifetimes.iter().for_each(|(key, lifetime)| self.lifetimes.insert(&map.primitive.name, key, lifetime));
         self.by_name.push(name, map).then_some(())
-    }
-
-    pub(super) fn measure(&self, total: &mut Footprint) {
-        total.add(Overhead::ENTRY, self.entries, self.bytes);
-        total.add(Overhead::RECORD, self.fences, 0);
-        total.add(Overhead::SHARD, self.shard_fences, 0);
-        total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
-        self.by_name.values().for_each(|map| map.measure_name(total));
     }
 
     pub(super) fn drop_if_unused(&mut self, name: &MapName) {
@@ -308,22 +298,6 @@ impl Map {
 
     pub(super) fn is_unused(&self) -> bool {
         self.entries.is_empty() && self.fences.is_empty()
-    }
-
-    /// Estimates the size of this map from a sample. Only the total of all maps is kept exactly.
-    pub(super) fn measure(&self, total: &mut Footprint) {
-        let step = self.entries.len() / SAMPLED_ENTRIES + 1;
-        let sampled_bytes: usize = self.entries.iter().step_by(step).map(|(key, entry)| entry.bytes(key)).sum();
-        total.add(Overhead::ENTRY, self.entries.len(), sampled_bytes * step);
-        total.add(Overhead::RECORD, self.fences.len(), 0);
-        total.add(Overhead::SHARD, self.shard_fence_count(), 0);
-        total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
-        self.measure_name(total);
-    }
-
-    fn measure_name(&self, total: &mut Footprint) {
-        let add = if self.is_unused() { Footprint::add_retained } else { Footprint::add };
-        add(total, Overhead::COLLECTION, 1, 2 * self.primitive.name.len());
     }
 
     pub(super) fn entries(&self) -> &Entries {

@@ -86,6 +86,7 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use footprint::Growth;
 pub use footprint::{Breakdown, Footprint};
 pub use group::PendingRelease;
 pub use ownership::{ClaimRef, Ownership};
@@ -348,12 +349,14 @@ impl Machine {
             Command::Lock { name, op } => self.change_lock(context, name, op),
             Command::RaiseVersion(to) => self.raise_version(*to),
             Command::Queue { id, op } => self.change_queue(context, id, op),
+            Command::RaiseTerms(generation) => self.raise_terms(*generation),
             Command::Recover(recovery) => self.recover(context, *recovery),
             Command::ExpireResults => {
                 self.dedup.expire(context.proposed_ms);
                 Ok(Reply::Done)
             }
             Command::Trim(trim) => self.trim(context, trim),
+            Command::ForgetOutcomes { clients } => Ok(self.dedup.forget(*clients)),
             Command::ExpireEntries => {
                 self.maps.expire(context);
                 Ok(Reply::Done)
@@ -454,8 +457,10 @@ impl Machine {
             | Command::ExpireEntries
             | Command::ExpireResults
             | Command::Trim(_)
+            | Command::ForgetOutcomes { .. }
             | Command::Registry(_)
             | Command::RaiseVersion(_)
+            | Command::RaiseTerms(_)
             | Command::Recover(_) => false,
         }
     }

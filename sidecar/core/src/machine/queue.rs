@@ -47,6 +47,7 @@ mod consumer;
 mod deliveries;
 mod errors;
 mod keys;
+mod memory;
 pub(super) mod partition;
 mod progress;
 mod results;
@@ -194,6 +195,9 @@ pub(super) struct Queue {
     /// The size of the task values, sequence names, last errors, dead-letter reasons and partial broadcast results.
     #[serde(skip)]
     bytes: usize,
+    /// The part of `bytes` that takes no memory, because the copies of a broadcast task share their value.
+    #[serde(skip)]
+    shared_bytes: usize,
     /// The slots reserved for the results of broadcast copies. Each counts as one task.
     #[serde(skip)]
     reserved: usize,
@@ -234,7 +238,8 @@ struct QueueUsage {
 
 impl Queue {
     /// Restores the next task of a snapshot. Returns `None` if it contradicts the earlier parts.
-    pub(super) fn restore_task(&mut self, id: TaskId, task: Task) -> Option<()> {
+    pub(super) fn restore_task(&mut self, id: TaskId, mut task: Task) -> Option<()> {
+        self.share_value(id, &mut task);
         if id.is_copy() && task.awaits != AwaitMode::Nothing {
             self.restore_copy(id)?;
         }
@@ -328,7 +333,8 @@ impl Queue {
     }
 
     /// Adds a task.
-    fn add(&mut self, task_id: TaskId, task: Task) {
+    fn add(&mut self, task_id: TaskId, mut task: Task) {
+        self.share_value(task_id, &mut task);
         self.bytes += task.value.len();
         self.tasks.insert(task_id, task);
         self.index_task(task_id);
@@ -339,6 +345,7 @@ impl Queue {
         self.unindex_task(task_id);
         let task = self.tasks.remove(&task_id)?;
         self.bytes -= task.value.len();
+        self.shared_bytes -= self.value_of_copies(task_id).map_or(0, Bytes::len);
         self.due_times.remove(&task_id);
         self.forget_sequence(task_id);
         self.forget_last_error(task_id);

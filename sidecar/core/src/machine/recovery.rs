@@ -16,8 +16,9 @@ use super::context::ApplyContext;
 use super::{Machine, Role};
 use crate::code::limit_reached;
 use crate::command::{LeaveReason, Outcome, Reply};
-use crate::ids::{Revision, SessionId, TERM_BITS, Term};
+use crate::ids::{GENERATIONS_MAX, Revision, SessionId, TERM_BITS, Term};
 use crate::registry::ClusterRegistry;
+use crate::validate;
 
 /// The bits of a term that count elections between two recoveries. Revisions jump by the same power of two.
 const JUMP_BITS: u32 = 32;
@@ -53,12 +54,27 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Ends all sessions, continues terms above `floor`, and jumps the attempts of tasks.
-    pub(super) fn fence_lost_history(&mut self, context: &mut ApplyContext, floor: Term, attempt_jumps: u32) {
+    /// Continues terms and tokens in a later generation, for applications that come from another partition group.
+    pub(super) fn raise_terms(&mut self, generation: u64) -> Outcome {
+        self.check_holds_primitives()?;
+        validate::in_range("generation", generation, 0..=GENERATIONS_MAX - 1, "")?;
+        // A lock that has moved here may have brought the generation already, but not to the groups.
+        if generation > 0 && generation >= self.term_floor.0 >> TERM_BITS {
+            self.set_term_floor(Term((generation << TERM_BITS) | (self.term_floor.0 % (1 << TERM_BITS))));
+        }
+        Ok(Reply::Done)
+    }
+
+    fn set_term_floor(&mut self, floor: Term) {
         self.term_floor = floor;
         for group in self.groups.values_mut() {
             std::sync::Arc::make_mut(group).terms_from = floor;
         }
+    }
+
+    /// Ends all sessions, continues terms above `floor`, and jumps the attempts of tasks.
+    pub(super) fn fence_lost_history(&mut self, context: &mut ApplyContext, floor: Term, attempt_jumps: u32) {
+        self.set_term_floor(floor);
         let sessions: Vec<SessionId> = self.sessions.live().keys().copied().collect();
         self.end_sessions(context, &sessions, &LeaveReason::SessionExpired);
         self.queues.recover(attempt_jumps);

@@ -9,12 +9,14 @@ use crate::ids::{GENERATIONS_MAX, MemberName, NodeId, PartitionGroupName, Partit
 use crate::limits::{PARTITION_GROUPS_MAX, PARTITIONS_MAX};
 use crate::primary_backup::{Change, ChangeRequest, Configuration};
 use crate::registry::{ClusterRegistry, MemberKind, PartitionGroupRecord, PartitionRecord, Protocol};
-use crate::validate;
+use crate::serving::{self, Requester};
+use crate::{validate, version};
 
 mod default_group;
 mod locks;
 mod members;
 mod moves;
+mod namespaces;
 mod primitives;
 mod quotas;
 mod restore;
@@ -28,24 +30,28 @@ impl Machine {
         match op {
             RegistryOp::RegisterMember(record) => registry
                 .register_member(record, self.version)
-                .inspect(|_| registry.set_client_identity(&record.name, None)),
+                .inspect(|_| registry.set_client_identity(&record.name, None, self.version)),
             RegistryOp::RegisterClient { record, identity } => {
                 registry.register_identified_client(record, identity, self.version)
             }
-            RegistryOp::SetTenancy { partition_group, tenancy } => registry.set_tenancy(partition_group, tenancy),
+            RegistryOp::SetTenancy { partition_group, tenancy } => {
+                registry.set_tenancy(partition_group, tenancy, self.version)
+            }
             RegistryOp::DiscardFork { run, led_partitions } => {
                 registry.discard_fork(*run, led_partitions);
                 Ok(Reply::Done)
             }
-            RegistryOp::ForgetMember(name) => registry.forget_member(name),
-            RegistryOp::CreatePartitionGroup(record) => registry.create_partition_group(record),
-            RegistryOp::DeletePartitionGroup { name, force } => registry.delete_partition_group(name, *force),
+            RegistryOp::ForgetMember(name) => registry.forget_member(name, self.version),
+            RegistryOp::CreatePartitionGroup(record) => registry.create_partition_group(record, self.version),
+            RegistryOp::DeletePartitionGroup { name, force } => {
+                registry.delete_partition_group(name, *force, self.version)
+            }
             RegistryOp::RecordPrimitive { address, options, new_partitions } => {
                 registry.check_first_use(address, context.version)?;
                 registry.record_primitive(address, *options, new_partitions, context)
             }
             RegistryOp::RecordLock { address, options, new_partitions, reserved_in } => {
-                registry.check_reservation(address, *options, *reserved_in)?;
+                registry.check_reservation(address, *options, *reserved_in, self.version)?;
                 registry.record_primitive(address, *options, new_partitions, context)
             }
             RegistryOp::ForgetPrimitive(address) => {
@@ -72,6 +78,10 @@ impl Machine {
             RegistryOp::MoveReplicas(moved) => registry.move_replicas(moved, self.version),
             RegistryOp::SetZone { member, zone } => registry.set_zone(member, zone),
             RegistryOp::SetDefaultGroup { name, is_initial } => registry.set_default_group(name, *is_initial),
+            RegistryOp::ReserveGeneration => registry.reserve_generation(),
+            RegistryOp::MoveNamespace { namespace, to, generation } => {
+                registry.move_namespace(namespace, to, *generation)
+            }
             RegistryOp::Restore(op) => self.restore(op),
         }
     }
@@ -92,7 +102,7 @@ impl ClusterRegistry {
         Ok(Reply::Done)
     }
 
-    fn create_partition_group(&mut self, requested: &PartitionGroupRecord) -> Outcome {
+    fn create_partition_group(&mut self, requested: &PartitionGroupRecord, version: u32) -> Outcome {
         self.check_not_restoring()?;
         validate_partition_group(requested)?;
         if let Some(recorded) = self.partition_groups.get(&requested.name) {
@@ -107,11 +117,16 @@ impl ClusterRegistry {
                 "the cluster has {PARTITION_GROUPS_MAX} partition groups, which is the limit; delete one first"
             )));
         }
-        self.check_generation(self.ended_generations)?;
-        let generation = self.ended_generations;
+        let has_moves = version >= version::NAMESPACE_MOVES;
+        let generation = self.ended_generations + u64::from(has_moves && self.may_succeed_default(&requested.name));
+        self.check_generation(generation)?;
         let record =
             self.initial_record(PartitionGroupRecord { generation, extra_sets: Vec::new(), ..requested.clone() })?;
         self.partition_groups.insert(record.name.clone(), record.clone());
+        self.ended_generations = generation;
+        if has_moves {
+            self.adopt_removed_tenants(&record.name);
+        }
         Ok(Reply::PartitionGroup(Box::new(record)))
     }
 
@@ -218,17 +233,23 @@ impl ClusterRegistry {
         Ok(())
     }
 
-    fn delete_partition_group(&mut self, name: &PartitionGroupName, force: bool) -> Outcome {
+    fn delete_partition_group(&mut self, name: &PartitionGroupName, force: bool, version: u32) -> Outcome {
         check_not_reserved("name", name)?;
         if !self.partition_groups.contains_key(name) {
-            self.replace_tenancy(name, None);
+            self.replace_tenancy(name, None, version);
             return Ok(Reply::Done);
         }
         if !force {
             self.check_empty(name)?;
         }
-        self.replace_tenancy(name, None);
-        self.default_group.take_if(|default| default == name);
+        let keeps_default = version >= version::NAMESPACE_MOVES && self.has_tenants();
+        self.replace_tenancy(name, None, version);
+        if keeps_default {
+            // Without a record, a tenant's group would become the default once it is the only one.
+            self.default_group = serving::group_of(self, Requester::Cluster).cloned();
+        } else {
+            self.default_group.take_if(|default| default == name);
+        }
         self.primitives.retain(|address, _| address.partition_group != *name);
         if let Some(group) = self.partition_groups.remove(name)
             && self.may_be_unrecorded(group.generation)

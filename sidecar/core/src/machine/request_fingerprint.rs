@@ -108,8 +108,10 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
             map(hash.word(source.task.map_or(0, |task| task.0)).word(*token), op)
         }
         Command::Recover(recovery) => hash.word(11).word(*recovery),
+        Command::RaiseTerms(generation) => hash.word(20).word(*generation),
         Command::ExpireEntries => hash.word(12),
         Command::ExpireResults => hash.word(14),
+        Command::ForgetOutcomes { clients } => hash.word(16).word((*clients).into()),
         Command::Trim(trim) => {
             let hash = hash.word(15).word(trim.result_bytes);
             trim.names.iter().fold(hash, |hash, primitive| hash.text(primitive.kind.label()).text(&primitive.name))
@@ -314,6 +316,10 @@ fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
         }
         RegistryOp::MoveReplicas(ReplicaMove { partition, from, to }) => {
             hash.word(12).partition(partition).replicas(from).word(0).replicas(to)
+        }
+        RegistryOp::ReserveGeneration => hash.word(30),
+        RegistryOp::MoveNamespace { namespace, to, generation } => {
+            hash.word(31).text(namespace).text(to.as_str()).word(*generation)
         }
         RegistryOp::SetZone { member, zone } => hash.word(13).text(member.as_str()).text(zone),
         RegistryOp::DiscardFork { run, led_partitions: _ } => hash.word(14).word(run.0),

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
 
 use super::context::ApplyContext;
@@ -21,7 +22,7 @@ use crate::command::{
 };
 use crate::ids::{GroupName, QueueId, QueueName, Revision};
 use crate::limits::{SCHEDULE_RETRY_MS, SCHEDULES_MAX};
-use crate::validate;
+use crate::{heap, validate};
 
 /// A queue, and the name of one of its schedules.
 pub type ScheduleId = (QueueId, Arc<str>);
@@ -46,7 +47,7 @@ impl Schedules {
     }
 
     pub(super) fn measure(&self, total: &mut Footprint) {
-        self.by_id.values().for_each(|schedule| total.add(Overhead::COLLECTION, 1, schedule.spec.value.len()));
+        self.by_id.iter().for_each(|(id, schedule)| measure(id, schedule, total));
     }
 
     pub(super) fn page(&self, queue: &QueueId, after: &str, limit: u32) -> SchedulePage {
@@ -167,6 +168,14 @@ impl Machine {
     }
 }
 
+pub(super) fn measure((queue, name): &ScheduleId, schedule: &Schedule, total: &mut Footprint) {
+    let slots = heap::slot::<(ScheduleId, Schedule)>() + heap::tree_slot::<(u64, ScheduleId)>();
+    let names =
+        2 * (heap::text(queue.group.as_str()) + heap::text(queue.queue.as_str())) + heap::ARC_BYTES + name.len();
+    let heap_bytes = slots + names + heap::VALUE_BYTES + schedule.spec.recurrence.text_bytes();
+    total.add(Overhead::COLLECTION, 1, schedule.spec.value.len(), heap_bytes);
+}
+
 /// Omits what the encoding of a stored reply would lose.
 fn reply(mut schedule: Schedule) -> Reply {
     schedule.spec.forbids_overlap = false;
@@ -176,5 +185,7 @@ fn reply(mut schedule: Schedule) -> Reply {
 fn submission(spec: &ScheduleSpec) -> Submission {
     let &ScheduleSpec { ref value, priority, attempts_max, times, .. } = spec;
     let (to, awaits) = (Addressee::Anyone, AwaitMode::Nothing);
-    Submission { to, value: value.clone(), priority, attempts_max, awaits, times, key: Arc::from("") }
+    // A snapshot gives each task its own payload, and all replicas must take the memory that is counted.
+    let value = Bytes::copy_from_slice(value);
+    Submission { to, value, priority, attempts_max, awaits, times, key: Arc::from("") }
 }

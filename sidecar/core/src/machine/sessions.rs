@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::footprint::{Footprint, Overhead};
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
+use crate::heap;
 use crate::ids::{ConsumerId, GroupName, LockName, MemberId, MemberName, Primitive, QueueId, SessionId, Token};
 
 mod commands;
@@ -53,6 +55,8 @@ pub(super) struct Sessions {
     by_member: BTreeSet<(MemberName, SessionId)>,
     /// The resources of each session.
     resources: BTreeSet<(SessionId, SessionResource)>,
+    /// The length of the names of their sidecars.
+    name_bytes: usize,
 }
 
 impl Sessions {
@@ -60,12 +64,19 @@ impl Sessions {
     /// is out of order.
     pub(super) fn restore(&mut self, id: SessionId, session: Session) -> Option<()> {
         self.by_member.insert((session.member.clone(), id));
+        self.name_bytes += session.member.as_str().len();
         self.live.push(id, session).then_some(())
     }
 
     /// Restores a resource of a session. Returns `None` if there is no such session.
     pub(super) fn restore_resource(&mut self, id: SessionId, resource: SessionResource) -> Option<()> {
         self.live.contains_key(&id).then(|| self.attach(id, resource))
+    }
+
+    /// Adds the sessions without their resources, which count with their primitives.
+    pub(super) fn measure(&self, total: &mut Footprint) {
+        let index_bytes = self.live.len() * (heap::tree_slot::<(MemberName, SessionId)>() + 2 * heap::BLOCK_BYTES);
+        total.add(Overhead::RECORD, self.live.len(), 0, self.live.heap_bytes() + index_bytes + 2 * self.name_bytes);
     }
 
     pub(super) fn live(&self) -> &ChunkedMap<SessionId, Session> {
@@ -97,6 +108,7 @@ impl Sessions {
 
     fn insert(&mut self, id: SessionId, session: Session) {
         self.by_member.insert((session.member.clone(), id));
+        self.name_bytes += session.member.as_str().len();
         self.live.insert(id, session);
     }
 
@@ -144,6 +156,7 @@ impl Sessions {
     /// Removes a session and returns its resources.
     fn remove(&mut self, id: SessionId) -> Vec<SessionResource> {
         let Some(session) = self.live.remove(&id) else { return Vec::new() };
+        self.name_bytes -= session.member.as_str().len();
         self.by_member.remove(&(session.member, id));
         let resources: Vec<_> = self.resources_of(id).cloned().collect();
         for key in &resources {

@@ -11,7 +11,7 @@ use crate::chunks::ChunkedMap;
 use crate::command::{Absence, Command, EventKind, GroupEvent, GroupOp, LeaveReason, TermEnd, TermRecord};
 use crate::ids::{GroupName, Revision};
 use crate::limits::{TERM_HISTORIES_KEPT, TERMS_KEPT};
-use crate::version;
+use crate::{heap, version};
 
 /// The recent terms of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,9 @@ impl TermHistories {
     pub(super) fn measure(&self, total: &mut Footprint) {
         for (group, TermHistory { elected_at: _, terms }) in self.by_group.iter() {
             let texts: usize = terms.iter().map(|term| term.sidecar.as_str().len() + term.reason.len()).sum();
-            total.add_retained(Overhead::ENTRY, 1 + terms.len(), 2 * group.as_str().len() + texts);
+            let slots = heap::slot::<(GroupName, TermHistory)>() + heap::tree_slot::<(Revision, GroupName)>();
+            let heap_bytes = slots + size_of_val(&terms[..]) + 2 * heap::text(group.as_str()) + texts;
+            total.add(Overhead::BOOKKEEPING, terms.len(), 0, heap_bytes);
         }
     }
 

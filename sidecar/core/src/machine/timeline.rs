@@ -69,9 +69,10 @@ impl Machine {
         }
         if self.role == Role::Management {
             self.registry.members.retain(|_, member| member.kind == MemberKind::Persistent);
+            self.registry.note_default_users(self.version);
             self.registry.clients = Default::default();
             self.registry.client_identities = Default::default();
-            self.registry.release_defaults();
+            self.registry.release_defaults(self.version);
             for member in self.registry.members.values_mut() {
                 member.address.clear();
                 // A member that does run an older release is refused when it registers.

@@ -20,7 +20,8 @@ impl Machine {
                 let are_queues_unused = self.queues.of_group(&group.name).all(|(_, queue)| queue.is_unused());
                 group.is_empty() && are_queues_unused && self.schedules.of_group(&group.name).next().is_none()
             }),
-            PrimitiveKind::Map => self.maps.all().get(&MapName::from(name)).map(|map| map.is_unused()),
+            // Fences stay in the partition, and need no record in the registry.
+            PrimitiveKind::Map => self.maps.all().get(&MapName::from(name)).map(|map| map.entries().is_empty()),
             PrimitiveKind::Lock | PrimitiveKind::Queue => self.contains(primitive).then_some(false),
         };
 

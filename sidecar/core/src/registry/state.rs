@@ -47,12 +47,16 @@ pub struct ClusterRegistry {
     /// the next two travel like `default_group`.
     #[serde(skip)]
     pub tenancies: BTreeMap<PartitionGroupName, Arc<Tenancy>>,
-    /// The default partition groups that namespaces keep, whatever the rules say, until their last client sidecar is gone.
+    /// The default partition groups that namespaces keep, whatever the rules say, until they are moved.
     #[serde(skip)]
     pub held_defaults: BTreeMap<String, PartitionGroupName>,
     /// The identities of the client sidecars whose certificates have one.
     #[serde(skip)]
     pub client_identities: ClientIdentities,
+    /// The namespaces that have used the cluster's default, from machine version 13 on. Only the management group's
+    /// replicas know them.
+    #[serde(skip)]
+    pub default_users: ChunkedMap<String, ()>,
 }
 
 impl ClusterRegistry {

@@ -6,7 +6,29 @@ use std::sync::Arc;
 use super::identities::ClientIdentities;
 use super::state::ClusterRegistry;
 use crate::ids::{MemberName, PartitionGroupName};
+use crate::serving::{self, DefaultRecords, Requester, Source};
 use crate::tenancy::{Access, ClientIdentity, ClientRule, Quota, Tenancy};
+
+impl DefaultRecords for ClusterRegistry {
+    type Name = PartitionGroupName;
+
+    fn held_default(&self, namespace: &str) -> Option<&Self::Name> {
+        self.held_defaults.get(namespace)
+    }
+
+    fn default_by_rule(&self, namespace: &str) -> Option<&Self::Name> {
+        let is_default = |tenancy: &Tenancy| tenancy.default_namespaces().any(|named| named == namespace);
+        self.tenancies.iter().find(|(_, tenancy)| is_default(tenancy)).map(|(group, _)| group)
+    }
+
+    fn cluster_default(&self) -> Option<&Self::Name> {
+        self.default_group.as_ref()
+    }
+
+    fn only_group(&self) -> Option<&Self::Name> {
+        self.partition_groups.keys().next().filter(|_| self.partition_groups.len() == 1)
+    }
+}
 
 impl ClusterRegistry {
     /// Returns what a client sidecar may do in a partition group.
@@ -26,19 +48,24 @@ impl ClusterRegistry {
 
     /// Returns the default partition group of a namespace's client sidecars. `None` leaves it to the cluster's.
     pub fn namespace_default(&self, namespace: &str) -> Option<&PartitionGroupName> {
-        self.held_defaults.get(namespace).or_else(|| self.default_by_rule(namespace))
+        let (group, source) = serving::serving_group(self, Requester::Client(namespace), None)?;
+        matches!(source, Source::Held | Source::Rule).then_some(group)
     }
 
-    /// Returns the partition group whose rules make it the default of a namespace.
-    pub fn default_by_rule(&self, namespace: &str) -> Option<&PartitionGroupName> {
-        let is_default = |tenancy: &Tenancy| tenancy.default_namespaces().any(|named| named == namespace);
-        self.tenancies.iter().find(|(_, tenancy)| is_default(tenancy)).map(|(group, _)| group)
+    /// Returns whether a partition group and its rules are gone, and a namespace still has it as its default.
+    pub fn is_removed_tenant(&self, group: &PartitionGroupName) -> bool {
+        let is_known = self.partition_groups.contains_key(group) || self.tenancies.contains_key(group);
+        !is_known && self.held_defaults.values().any(|held| held == group)
+    }
+
+    /// Returns whether the cluster has tenants, removed ones included.
+    pub fn has_tenants(&self) -> bool {
+        self.has_rules() || !self.held_defaults.is_empty()
     }
 
     /// Returns the default that a namespace has once none is [held](ClusterRegistry::held_defaults) for it.
     pub fn next_default(&self, namespace: &str) -> Option<&PartitionGroupName> {
-        let only = self.partition_groups.keys().next().filter(|_| self.partition_groups.len() == 1);
-        self.default_by_rule(namespace).or(self.default_group.as_ref()).or(only)
+        self.default_by_rule(namespace).or_else(|| serving::group_of(self, Requester::Cluster))
     }
 
     /// Returns whether a namespace keeps this held default because no rule gives it another.
@@ -47,7 +74,7 @@ impl ClusterRegistry {
         has_rules && self.default_group.as_ref() != Some(held) && self.default_by_rule(namespace).is_none()
     }
 
-    /// Returns the held defaults that stay without any client sidecar, by namespace.
+    /// Returns the held defaults that stay without any client sidecar below machine version 13, by namespace.
     pub fn withdrawn_defaults(&self) -> BTreeMap<String, PartitionGroupName> {
         let mut held = self.held_defaults.clone();
         held.retain(|namespace, group| self.is_withdrawn_default(namespace, group));
@@ -68,13 +95,15 @@ impl ClusterRegistry {
     #[must_use]
     pub fn shown_to(&self, viewer: Option<&ClientIdentity>) -> Self {
         let own_default = viewer.and_then(|viewer| self.namespace_default(&viewer.namespace));
+        let own_hold = viewer.and_then(|it| Some((it.namespace.clone(), self.held_default(&it.namespace)?.clone())));
         let own_part = |(group, tenancy): (&PartitionGroupName, &Arc<Tenancy>)| {
             Some((group.clone(), Arc::new(part_shown_to(tenancy, viewer)?)))
         };
         let mut shown = Self {
             default_group: own_default.or(self.default_group.as_ref()).cloned(),
             tenancies: self.tenancies.iter().filter_map(own_part).collect(),
-            held_defaults: BTreeMap::new(),
+            held_defaults: own_hold.into_iter().collect(),
+            default_users: Default::default(),
             client_identities: ClientIdentities::default(),
             ..self.clone()
         };

@@ -58,8 +58,10 @@ impl<'a> Intent<'a> {
             Command::ExpireSessions(_)
             | Command::RaiseVersion(_)
             | Command::Recover(_)
+            | Command::RaiseTerms(_)
             | Command::ExpireEntries
             | Command::Trim(_)
+            | Command::ForgetOutcomes { .. }
             | Command::ExpireResults => Action::Maintain.into(),
         }
     }
@@ -176,6 +178,8 @@ impl<'a> Intent<'a> {
             | RegistryOp::SetReplication { .. }
             | RegistryOp::MoveReplicas(_)
             | RegistryOp::SetZone { .. }
+            | RegistryOp::ReserveGeneration
+            | RegistryOp::MoveNamespace { .. }
             | RegistryOp::SetDefaultGroup { .. }
             | RegistryOp::Restore(_)
             | RegistryOp::SetTenancy { .. }

@@ -241,13 +241,13 @@ impl Partition {
             let message = format!("the command has {bytes} bytes; at most {IN_FLIGHT_BYTES_MAX} can be replicated");
             return Err(ProposeError::rejected(ErrorCode::TooLarge, message));
         }
-        let permit = self.inner.flow_control.try_acquire(bodies.len(), bytes).ok_or_else(|| {
+        let mut permit = self.inner.flow_control.try_acquire(bodies.len(), bytes).ok_or_else(|| {
             let message = format!("{} has {IN_FLIGHT_MAX} commands or 8 MiB in flight; retry later", self.inner.id);
             ProposeError::rejected(ErrorCode::Overloaded, message)
         })?;
         if demand == Demand::Growth {
             self.inner.proposer.check_backlog(bodies)?;
-            self.check_quota(bodies)?;
+            permit.quota = self.check_quota(bodies)?;
             self.check_capacity(bodies, bytes)?;
         }
         with_engine!(self, |engine| engine.check_log_reserve(bytes))?;

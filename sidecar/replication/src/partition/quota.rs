@@ -6,10 +6,15 @@ use bytes::Bytes;
 use coterie_core::Rejection;
 use coterie_core::command::{self, Envelope};
 use coterie_core::machine::Breakdown;
-use coterie_core::quota::ChargedMemory;
+use coterie_core::quota::{Admission, Allowance, ChargedMemory, QuotaRefusal};
 
 use super::Partition;
+use crate::quota_ledger::{QuotaLedger, QuotaReservation};
 use crate::replica::Replica;
+
+/// The replicas are measured whenever commands have added this fraction of the quota. Their own pace follows the size of
+/// the commands, and a small command can add much.
+const MEASUREMENTS_PER_QUOTA: u64 = 16;
 
 /// The memory quota that the replicas of one partition group share in this process.
 pub struct MemoryQuota {
@@ -17,22 +22,40 @@ pub struct MemoryQuota {
     pub bytes: u64,
     /// The last reported usage of the partitions without a local replica.
     pub remote: ChargedMemory,
+    /// The highest allowance so far, because outcomes outlast the sidecars that have caused them.
+    pub allowance: Allowance,
+    ledger: QuotaLedger,
     replicas: Vec<Weak<Replica>>,
     /// Finding what takes the space visits every primitive, so rejections share one text until the quota is set again.
-    rejection: OnceLock<Rejection>,
+    /// The second is for a full group, so that it never shows the usage of a moment when there was room.
+    holdings: [OnceLock<String>; 2],
 }
 
 impl MemoryQuota {
     /// Sets or removes the quota of all local replicas of a partition group.
-    pub fn set(partitions: &[Partition], bytes: Option<u64>, remote: ChargedMemory) {
+    pub fn set(partitions: &[Partition], bytes: Option<u64>, allowance: Allowance, remote: ChargedMemory) {
+        let before = partitions.iter().find_map(Partition::memory_quota);
+        let allowance = before.as_ref().map_or(allowance, |before| before.allowance.max(allowance));
+        let ledger = before.map(|before| before.ledger.clone()).unwrap_or_default();
+
         let replicas = partitions.iter().map(|partition| Arc::downgrade(&partition.inner.replica)).collect();
-        let quota = bytes.map(|bytes| Arc::new(Self { bytes, remote, replicas, rejection: OnceLock::new() }));
+        let quota = bytes
+            .map(|bytes| Arc::new(Self { bytes, remote, allowance, ledger, replicas, holdings: Default::default() }));
         partitions.iter().for_each(|partition| partition.quota_slot().clone_from(&quota));
     }
 
     /// Returns the usage of the whole partition group.
     pub fn used(&self) -> ChargedMemory {
-        self.replicas().map(|replica| replica.meter.last().into()).chain([self.remote]).sum()
+        self.replicas().map(|replica| self.allowance.charge(replica.meter.last())).chain([self.remote]).sum()
+    }
+
+    fn holdings(&self, used: ChargedMemory) -> &str {
+        self.holdings[usize::from(used.bytes >= self.bytes)].get_or_init(|| {
+            let mut local = Breakdown::default();
+            self.replicas().for_each(|replica| local.add(&replica.state().machine));
+            let excess_bytes = self.replicas().map(|replica| self.allowance.excess_bytes(replica.meter.last())).sum();
+            used.describe(&local, excess_bytes, self.remote.bytes)
+        })
     }
 
     fn replicas(&self) -> impl Iterator<Item = Arc<Replica>> {
@@ -48,24 +71,38 @@ impl Partition {
 
     /// Returns what this replica counts against a quota.
     pub fn charged_memory(&self) -> ChargedMemory {
-        self.inner.replica.meter.last().into()
+        let allowance = self.memory_quota().map_or(Allowance::UNLIMITED, |quota| quota.allowance);
+        allowance.charge(self.inner.replica.meter.last())
     }
 
-    /// Rejects commands that the partition group has no memory left for. It decodes them only at the quota.
-    pub(super) fn check_quota(&self, bodies: &[Bytes]) -> Result<(), Rejection> {
-        let Some(quota) = self.memory_quota() else { return Ok(()) };
-        let used = quota.used();
-        let admits = |it: Envelope| self.with_machine(|machine| used.admits(quota.bytes, &it.command, machine));
-        if used.bytes < quota.bytes || bodies.iter().all(|body| command::decode("command", body).is_ok_and(admits)) {
-            return Ok(());
+    /// Reserves the memory that commands add, or rejects them all.
+    pub(super) fn check_quota(&self, bodies: &[Bytes]) -> Result<Option<QuotaReservation>, Rejection> {
+        let Some(quota) = self.memory_quota() else { return Ok(None) };
+        // This comes first, so that a command that is applied meanwhile is not missed.
+        let earlier = quota.ledger.in_flight();
+        if quota.ledger.has_grown_by(quota.bytes / MEASUREMENTS_PER_QUOTA + 1) {
+            quota.replicas().for_each(|replica| _ = replica.footprint());
         }
 
-        let rejection = quota.rejection.get_or_init(|| {
-            let mut local = Breakdown::default();
-            quota.replicas().for_each(|replica| local.add(&replica.state().machine));
-            used.rejection(&self.inner.id.group, quota.bytes, &local, quota.remote.bytes)
-        });
-        Err(rejection.clone())
+        let mut admission = Admission { quota_bytes: quota.bytes, used: quota.used(), in_flight: earlier };
+        for body in bodies {
+            let added = self.admit(admission, body).map_err(|refusal| {
+                // A batch that is overloaded fails as a whole. One that is full is tried again command by command.
+                let refusal = if bodies.len() > 1 { QuotaRefusal::Full } else { refusal };
+                admission.rejection(refusal, &self.inner.id.group, quota.holdings(admission.used))
+            })?;
+            admission.in_flight = admission.in_flight + added;
+        }
+        Ok(Some(quota.ledger.reserve(admission.in_flight - earlier)))
+    }
+
+    fn admit(&self, admission: Admission, body: &[u8]) -> Result<ChargedMemory, QuotaRefusal> {
+        if let Some(added) = admission.admit_undecoded(body) {
+            return Ok(added);
+        }
+        // Every replica skips a command that it cannot decode.
+        let Ok(envelope) = command::decode::<Envelope>("command", body) else { return Ok(ChargedMemory::default()) };
+        self.with_machine(|machine| admission.admit(&envelope, machine))
     }
 
     fn quota_slot(&self) -> MutexGuard<'_, Option<Arc<MemoryQuota>>> {

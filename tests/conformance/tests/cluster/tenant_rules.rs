@@ -9,7 +9,7 @@ use coterie_conformance::tenants::{
 };
 use coterie_conformance::wait::WAIT_TIMEOUT;
 use coterie_conformance::wire::JoinParams;
-use coterie_conformance::wire::primitives::put;
+use coterie_conformance::wire::primitives::{acquire, put};
 use coterie_conformance::{Grpc, Primitives as _, Wire as _, eventually, run};
 use coterie_core::config::builder::{Builder, Group};
 use coterie_core::limits::RULES_AGE_MS_MAX;
@@ -70,6 +70,13 @@ async fn until_status(cluster: &LocalCluster, what: &str, holds: impl Fn(&admin:
         })
         .await;
     }
+}
+
+/// Asks for a move of the namespace `team`.
+async fn request_move(cluster: &LocalCluster, to: &str) -> Result<(), String> {
+    let request = admin::MoveNamespaceRequest { namespace: "team".to_owned(), partition_group: to.to_owned() };
+    let mut member = cluster.access(0).connect().await.expect("connect");
+    member.move_namespace(request).await.map(drop).map_err(|status| status.message().to_owned())
 }
 
 /// Runs `work` while a client without rights keeps reading, and asserts that it never succeeds.
@@ -259,12 +266,64 @@ fn old_and_new_pods_of_a_namespace_share_one_default() {
         })
         .await;
 
+        let refusal = request_move(&cluster, "shop").await.expect_err("its sidecars run");
+        assert!(refusal.contains("has client sidecars"), "{refusal}");
+
         for index in [old, new] {
             cluster.stop(index).await.expect("stop");
         }
+        eventually("the namespace moves", || request_move(&cluster, "shop")).await;
         until_status(&cluster, "no default is held", |status| status.held_defaults.is_empty()).await;
         start(&cluster, [new]).await;
         until_default(&grpc(&cluster, new), "shop").await;
+    });
+}
+
+#[test]
+fn only_moves_change_a_namespaces_names_and_its_terms_and_tokens_always_rise() {
+    run(async {
+        let cluster = start_tenant_cluster(&[("shop", tenancy([]))]).await;
+        let mut member = cluster.access(0).connect().await.expect("connect");
+        let mut last = (0, 0);
+        let mut run_pod = async |name: &str, default: &str| {
+            let index = start_client(&cluster, name, "team", "web").await;
+            let client = grpc(&cluster, index);
+            until_default(&client, default).await;
+            until_written(&client).await;
+
+            let term = client.join_stream("workers", JoinParams::default()).await.expect("join").leads().await;
+            let token = client.acquire(acquire("l", 0, 60_000)).await.expect("acquire").token;
+            client.release_lock("l", token).await.expect("release");
+            assert!(term > last.0 && token > last.1, "{name}: {term} and {token} follow {last:?}");
+            last = (term, token);
+            cluster.stop(index).await.expect("stop");
+        };
+
+        run_pod("first", "data").await;
+        set_tenancy(&cluster, "shop", &owned_by("team")).await;
+        run_pod("replaced", "data").await;
+        for (pod, rules, to) in [
+            ("moved", owned_by("team"), "shop"),
+            ("back", tenancy([]), "data"),
+            ("moved-again", owned_by("team"), "shop"),
+        ] {
+            set_tenancy(&cluster, "shop", &rules).await;
+            eventually("the namespace moves", || request_move(&cluster, to)).await;
+            until_status(&cluster, "no default is held", |status| status.held_defaults.is_empty()).await;
+            run_pod(pod, to).await;
+        }
+
+        let deletion = admin::DeletePartitionGroupRequest { name: "shop".to_owned(), force: true };
+        member.delete_partition_group(deletion).await.expect("delete");
+        let removed = grpc(&cluster, start_client(&cluster, "removed", "team", "web").await);
+        never_open(&removed, until_forbidden(&removed)).await;
+
+        set_tenancy(&cluster, "shop", &owned_by("team")).await;
+        let (name, r#type) = ("shop".to_owned(), "raft".to_owned());
+        let group = admin::PartitionGroupSpec { name, r#type, partitions: 1, replicas: 3, ..Default::default() };
+        member.apply_partition_group(group).await.expect("create");
+        run_pod("added-again", "shop").await;
+        until_written(&removed).await;
     });
 }
 

@@ -236,7 +236,11 @@ impl Router {
     }
 
     /// Repeats an attempt while this sidecar's view, or the version of a partition, lags behind the management group.
-    async fn retry_while_outdated<T, F>(&self, deadline: Deadline, attempt: impl Fn() -> F) -> Result<T, Rejection>
+    pub(crate) async fn retry_while_outdated<T, F>(
+        &self,
+        deadline: Deadline,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Rejection>
     where
         F: Future<Output = Result<T, Rejection>>,
     {

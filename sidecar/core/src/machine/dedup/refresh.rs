@@ -1,6 +1,6 @@
 //! Brings the stored outcome of a retried request up to date.
 
-use crate::command::{Command, GroupOp, LockRequestView, Outcome, QueueOp, Reply};
+use crate::command::{Command, GroupOp, LockRequestView, Outcome, QueueOp, Reply, ScheduleOp};
 use crate::machine::Machine;
 
 impl Machine {
@@ -30,6 +30,12 @@ impl Machine {
                 }
                 Ok(Reply::HoldExtended { until_ms, left_ms: until_ms.saturating_sub(self.time_ms) })
             }
+            Ok(Reply::Schedule(mut stored)) => {
+                if let Command::Schedule { op: ScheduleOp::Set(spec) | ScheduleOp::SetExclusive(spec), .. } = command {
+                    stored.spec.value = spec.value.clone();
+                }
+                Ok(Reply::Schedule(stored))
+            }
             Ok(
                 Reply::Done
                 | Reply::Session(_)
@@ -44,7 +50,6 @@ impl Machine {
                 | Reply::LostAttempts(_)
                 | Reply::Refused(_)
                 | Reply::Transacted(_)
-                | Reply::Schedule(_)
                 | Reply::Configuration(_),
             )
             | Err(_) => outcome,

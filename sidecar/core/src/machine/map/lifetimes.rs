@@ -17,7 +17,7 @@ use crate::machine::context::ApplyContext;
 const KEYS_PER_EVENT: usize = 256;
 
 /// The name of a map, and a key in it.
-type EntryAddress = (Arc<str>, Arc<str>);
+pub(super) type EntryAddress = (Arc<str>, Arc<str>);
 
 /// The lifetimes of all maps of a partition, by what ends them. A snapshot omits it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +64,8 @@ impl LifetimeIndex {
 impl Map {
     /// Replaces the lifetime of an entry. `None` makes it permanent.
     pub(super) fn set_lifetime(&mut self, index: &mut LifetimeIndex, key: &Arc<str>, lifetime: Option<Lifetime>) {
+        // The entry, its lifetime and the indexes share one copy of the key.
+        let key = lifetime.and_then(|_| self.entries.stored_key(key)).unwrap_or(key);
         let previous = match lifetime {
             None if self.lifetimes.is_empty() => return,
             None => self.lifetimes.remove(key),

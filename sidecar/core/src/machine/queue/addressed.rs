@@ -3,7 +3,10 @@
 //! A member's task is delivered only to that member's consumers. When the member leaves the group, its tasks fail,
 //! because its ID is never reused. There may be many, so they fail in batches together with the timers.
 
+use std::borrow::Cow;
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::partition::Queues;
 use super::{Broadcast, Queue, Task, TaskRank};
@@ -12,6 +15,7 @@ use crate::command::{AwaitMode, MemberResult, Settlement, TaskResult, TaskStatus
 use crate::ids::{ConsumerId, MemberId, QueueId, Revision, TaskId};
 use crate::limits::{TASKS_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::machine::context::ApplyContext;
+use crate::version;
 
 impl Queue {
     /// Restores the next broadcast task of a snapshot, before its copies. Returns `None` if it is out of order.
@@ -94,6 +98,36 @@ impl Queue {
     fn copies(&self, original: TaskId) -> impl Iterator<Item = (&TaskId, &Task)> {
         let after = TaskId(original.0.saturating_add(1));
         self.tasks.iter_from(&after).take_while(move |(id, _)| id.original() == original && !original.is_copy())
+    }
+
+    /// Returns the value of the remaining copies of the broadcast task that `copy` belongs to.
+    pub(super) fn value_of_copies(&self, copy: TaskId) -> Option<&Bytes> {
+        let (_, first) = copy.is_copy().then(|| self.copies(copy.original()).next())??;
+        Some(&first.value)
+    }
+
+    /// Gives a task that is about to be added the value of its earlier copies, if there are any.
+    pub(super) fn share_value(&mut self, id: TaskId, task: &mut Task) {
+        if let Some(value) = self.value_of_copies(id) {
+            task.value = value.clone();
+            self.shared_bytes += task.value.len();
+        }
+    }
+
+    /// Iterates over the tasks as a snapshot stores them: of the copies of a broadcast task, only the first has the value.
+    pub(in crate::machine) fn stored_tasks(
+        &self,
+        machine_version: u32,
+    ) -> impl Iterator<Item = (TaskId, Cow<'_, Task>)> {
+        let mut previous = None;
+        self.tasks.iter().map(move |(id, task)| {
+            let broadcast = id.is_copy().then(|| id.original());
+            let is_repeated = std::mem::replace(&mut previous, broadcast) == broadcast && id.is_copy();
+            match is_repeated && machine_version >= version::SHARED_VALUES {
+                true => (*id, Cow::Owned(Task { value: Bytes::new(), ..task.clone() })),
+                false => (*id, Cow::Borrowed(task)),
+            }
+        })
     }
 
     pub(super) fn has_copies(&self, original: TaskId) -> bool {

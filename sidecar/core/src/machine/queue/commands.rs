@@ -354,6 +354,10 @@ impl Machine {
         for consumer in leaving.keys() {
             queue.consumers.remove(consumer);
         }
+        if queue.consumers.is_empty() {
+            // An emptied tree keeps a node that is larger than the idle queue.
+            (queue.consumers, queue.available) = Default::default();
+        }
         queue.deliver_ready(context, id);
     }
 

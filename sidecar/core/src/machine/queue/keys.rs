@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::chunks::ChunkedMap;
+use crate::heap;
 use crate::ids::TaskId;
 use crate::limits::KEYS_KEPT;
 
@@ -21,6 +22,11 @@ impl Keys {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns the memory beside [`Keys::bytes`].
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.by_key.heap_bytes() + self.by_task.heap_bytes() + self.by_key.len() * heap::ARC_BYTES
     }
 
     /// Adds the unknown key of the newest task. Drops the oldest keys beyond [`KEYS_KEPT`] or `bytes_max`.

@@ -15,7 +15,6 @@ use crate::ids::{ConsumerId, EventId, GroupName, MemberId, QueueId, QueueName, R
 use crate::limits::{
     KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SMALL_REPLY_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX,
 };
-use crate::machine::footprint::{Footprint, Overhead};
 use crate::machine::recovery::ATTEMPTS_JUMP;
 
 /// The task queues of one partition, with totals that a snapshot omits.
@@ -26,15 +25,6 @@ pub(in crate::machine) struct Queues {
 }
 
 impl Queue {
-    pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
-        let QueueUsage { tasks, bytes, key_bytes, result_sizes: [read, unread_small, protected] } = self.usage();
-        total.add(Overhead::RECORD, tasks + self.consumers.len(), bytes + key_bytes + protected);
-        total.add(Overhead::COLLECTION, 1, 0);
-        total.add(Overhead::ENTRY, self.due_times.len() + self.last_errors.len(), 0);
-        total.add(Overhead::SEQUENCE, self.sequences.task_count(), 0);
-        total.add_retained(Overhead::RECORD, 0, read + unread_small);
-    }
-
     fn status(&self) -> QueueStatus {
         // Visit the first task of each priority of each addressee.
         let first = |member, priority| {
@@ -111,10 +101,6 @@ impl Queues {
         Some(queue)
     }
 
-    pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
-        self.by_id.values().for_each(|queue| queue.measure(total));
-    }
-
     pub(in crate::machine) fn all(&self) -> &ChunkedMap<QueueId, Arc<Queue>> {
         &self.by_id
     }
@@ -160,8 +146,10 @@ impl Queues {
             QueueOp::MarkRead(tasks) => tasks.iter().any(|task| queue.results.is_unread(*task)),
             QueueOp::Purge(DeadLetterSelection::All) => !queue.dead.is_empty(),
             QueueOp::Purge(DeadLetterSelection::One(task)) => queue.dead.contains_key(task),
-            QueueOp::Settle { task, attempt: _, settlement } => queue.tasks.get(task).is_some_and(|task| {
-                let is_larger = |bytes: usize| bytes > task.value.len().max(SMALL_REPLY_BYTES_MAX);
+            QueueOp::Settle { task: task_id, attempt: _, settlement } => queue.tasks.get(task_id).is_some_and(|task| {
+                // The copies of a broadcast task share their value, so one of them does not free it.
+                let freed = if task_id.is_copy() { 0 } else { task.value.len() };
+                let is_larger = |bytes: usize| bytes > freed.max(SMALL_REPLY_BYTES_MAX);
                 let grows = task.awaits != AwaitMode::Nothing
                     && matches!(settlement, Settlement::Done(Some(reply)) if is_larger(reply.len()));
                 matches!(task.state, TaskState::Held { .. }) && !grows

@@ -12,14 +12,14 @@
 //! Machine version 1 treats every result as read, and version 2 none as requested.
 
 use crate::chunks::ChunkedMap;
-use crate::command::{AwaitMode, TaskResult};
-use crate::ids::{Revision, TaskId};
+use crate::command::{AwaitMode, MemberResult, TaskResult};
+use crate::ids::{MemberId, Revision, TaskId};
 use crate::limits::{
     READ_RESULTS_BYTES_MAX, READ_RESULTS_KEPT, SMALL_REPLY_BYTES_MAX, UNREAD_EXPIRES_MS, UNREAD_KEPT_MS,
     V1_RESULTS_BYTES_MAX,
 };
 use crate::machine::context::ApplyContext;
-use crate::version;
+use crate::{heap, version};
 
 mod limits;
 
@@ -69,6 +69,16 @@ impl StoredResult {
         self.result.bytes() + RESULT_OVERHEAD_BYTES
     }
 
+    /// Returns what the result allocates beside its size, which the limits count and which is therefore fixed.
+    fn heap_bytes(&self) -> usize {
+        type Item = (MemberId, MemberResult);
+        match &self.result {
+            TaskResult::Members(results) => heap::tree::<Item>(results.len()) - results.len() * size_of::<Item>(),
+            TaskResult::Done(Some(_)) => heap::VALUE_BYTES,
+            TaskResult::Done(None) | TaskResult::Failed(_) => 0,
+        }
+    }
+
     fn is_abandoned(&self, time_ms: u64) -> bool {
         self.is_unread_for(UNREAD_KEPT_MS, time_ms)
     }
@@ -85,9 +95,17 @@ pub(in crate::machine) struct Results {
     classes: [ChunkedMap<(Revision, TaskId), StoredResult>; 3],
     by_task: ChunkedMap<TaskId, (ResultClass, Revision)>,
     pub(super) sizes: ResultSizes,
+    /// The sum of [`StoredResult::heap_bytes`].
+    results_heap_bytes: usize,
 }
 
 impl Results {
+    /// Returns the memory beside `sizes`.
+    pub(super) fn heap_bytes(&self) -> usize {
+        let chunks_bytes = self.by_task.heap_bytes() + self.classes.iter().map(ChunkedMap::heap_bytes).sum::<usize>();
+        (chunks_bytes + self.results_heap_bytes).saturating_sub(self.by_task.len() * RESULT_OVERHEAD_BYTES)
+    }
+
     pub(super) fn get(&self, task: TaskId) -> Option<&TaskResult> {
         let (class, at) = *self.by_task.get(&task)?;
         self.classes[class as usize].get(&(at, task)).map(|stored| &stored.result)
@@ -135,6 +153,7 @@ impl Results {
         let stored = StoredResult { result, unread };
         let class = stored.class();
         self.sizes[class as usize] += stored.size();
+        self.results_heap_bytes += stored.heap_bytes();
         self.classes[class as usize].insert((at, task), stored);
         self.by_task.insert(task, (class, at));
         is_new
@@ -144,6 +163,7 @@ impl Results {
         let (class, at) = self.by_task.remove(&task)?;
         let stored = self.classes[class as usize].remove(&(at, task))?;
         self.sizes[class as usize] -= stored.size();
+        self.results_heap_bytes -= stored.heap_bytes();
         Some(stored.result)
     }
 

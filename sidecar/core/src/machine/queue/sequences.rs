@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::{Queue, TaskState};
 use crate::chunks::ChunkedMap;
 use crate::command::TaskSequence;
+use crate::heap;
 use crate::ids::{Revision, TaskId, Token};
 use crate::machine::context::ApplyContext;
 use crate::machine::lock;
@@ -55,6 +56,13 @@ impl Sequences {
 
     pub(super) fn task_count(&self) -> usize {
         self.by_task.len()
+    }
+
+    /// Returns the memory beside the names.
+    pub(super) fn heap_bytes(&self) -> usize {
+        let Self { by_task, order, halting, halted } = self;
+        let indexes_bytes = order.heap_bytes() + halting.heap_bytes() + halted.heap_bytes();
+        by_task.heap_bytes() + by_task.len() * heap::ARC_BYTES + indexes_bytes
     }
 
     /// Returns the revision that orders any task among the ready ones; `None` if it is blocked.

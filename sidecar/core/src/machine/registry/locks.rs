@@ -25,6 +25,7 @@ impl ClusterRegistry {
         address: &PrimitiveAddress,
         options: ReplicationOptions,
         reserved_in: Option<u64>,
+        version: u32,
     ) -> Result<(), Rejection> {
         let Some(group) = self.partition_groups.get(&address.partition_group) else { return Ok(()) };
         let Some(default_set) = group.default_lock_set() else { return Ok(()) };
@@ -35,7 +36,9 @@ impl ClusterRegistry {
         let lock = Primitive { kind: PrimitiveKind::Lock, name: address.name.as_str().into() };
         let partition = group.partition(routing::index_of(group, default_set, &lock));
         let generation = partition.map(|partition| group.generation_of(partition));
-        if generation == reserved_in { Ok(()) } else { Err(outdated(address)) }
+        // A move raises a partition's tokens above its own generation, but never to its next one.
+        let is_raised = version >= version::NAMESPACE_MOVES && reserved_in > generation;
+        if generation == reserved_in || is_raised { Ok(()) } else { Err(outdated(address)) }
     }
 }
 

@@ -181,7 +181,7 @@ impl ClusterRegistry {
         }
     }
 
-    pub(super) fn forget_member(&mut self, name: &MemberName) -> Outcome {
+    pub(super) fn forget_member(&mut self, name: &MemberName, version: u32) -> Outcome {
         if self.members.get(name).is_some_and(|member| member.kind == MemberKind::Persistent) {
             return Err(validate::invalid(
                 "name",
@@ -193,7 +193,7 @@ impl ClusterRegistry {
         }
         self.members.remove(name);
         self.clients.remove(name);
-        self.set_client_identity(name, None);
+        self.set_client_identity(name, None, version);
         Ok(Reply::Done)
     }
 }

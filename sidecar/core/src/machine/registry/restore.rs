@@ -12,6 +12,7 @@ use crate::ids::Revision;
 use crate::limits::{EXTRA_PARTITION_SETS_MAX, PARTITION_GROUPS_MAX, PARTITIONS_MAX, PRIMITIVES_MAX};
 use crate::machine::Machine;
 use crate::registry::{ClusterRegistry, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
+use crate::serving::DefaultRecords as _;
 use crate::timeline::Timeline;
 use crate::{validate, version};
 
@@ -20,15 +21,15 @@ impl Machine {
         match op {
             RestoreOp::Begin(timeline) => {
                 validate::in_range("timeline", timeline.0, Timeline::of(self.revision).next().0..=Timeline::MAX.0, "")?;
-                self.registry.begin_restore(*timeline).map(Reply::Count)
+                self.registry.begin_restore(*timeline, self.version).map(Reply::Count)
             }
             RestoreOp::AddPrimitives { generation, primitives } => {
                 self.registry.add_restored_primitives(*generation, primitives, self.revision)
             }
             RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, ..) => {
                 self.registry.finish_restore(plan)?;
-                if let RestoreOp::FinishWithTenancies(_, tenancies, withdrawn_defaults) = op {
-                    self.registry.restore_tenancies(tenancies, withdrawn_defaults);
+                if let RestoreOp::FinishWithTenancies(_, tenancies, held_defaults) = op {
+                    self.registry.restore_tenancies(tenancies, held_defaults, self.version);
                 }
                 if self.version >= version::UNUSED_NAMES {
                     self.registry.complete_options();
@@ -46,13 +47,17 @@ impl ClusterRegistry {
         self.restoring.map_or(Ok(()), |_| Err(Rejection::new(ErrorCode::Overloaded, message)))
     }
 
-    fn begin_restore(&mut self, timeline: Timeline) -> Result<u64, Rejection> {
+    fn begin_restore(&mut self, timeline: Timeline, version: u32) -> Result<u64, Rejection> {
         self.partition_groups.keys().try_for_each(|name| self.check_empty(name))?;
         // The counter skips this generation, so nothing but this attempt opens the replicas that it sends.
         let generation = timeline.first_generation().max(self.ended_generations + 1);
         self.check_generation(generation + 1)?;
         self.partition_groups.clear();
-        self.held_defaults = self.withdrawn_defaults();
+        if version >= version::NAMESPACE_MOVES {
+            self.retain_holds(|registry, namespace, _| registry.default_by_rule(namespace).is_none());
+        } else {
+            self.held_defaults = self.withdrawn_defaults();
+        }
         self.primitives.retain(|_, _| false);
         (self.restoring, self.ended_generations) = (Some(generation), generation + 1);
         Ok(generation)

@@ -2,7 +2,8 @@
 //! against the rules here: the member that serves a call does that.
 //!
 //! Sidecars of one namespace with different defaults would elect a leader each. Rejecting the change would block a
-//! withdrawal, so the rules change at once and the default follows later:
+//! withdrawal, so the rules change at once and the default follows later. [`super::namespaces`] says when. Below
+//! machine version 13, this table does:
 //!
 //! | the namespace's registered sidecars | its default |
 //! |---|---|
@@ -16,24 +17,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::check_not_reserved;
+use super::namespaces::NAMESPACES_MAX;
 use crate::code::limit_reached;
 use crate::command::{Outcome, Refusal, Reply};
 use crate::ids::{MemberName, PartitionGroupName};
-use crate::limits::{CLIENT_RULES_MAX, TENANCIES_MAX};
+use crate::limits::TENANCIES_MAX;
 use crate::registry::{ClusterRegistry, MemberRecord};
+use crate::serving::DefaultRecords as _;
 use crate::tenancy::{Access, ClientIdentity, Quota, Tenancy};
-
-/// As many withdrawn defaults are remembered as all rules together can name.
-const WITHDRAWN_DEFAULTS_MAX: usize = TENANCIES_MAX * CLIENT_RULES_MAX;
+use crate::version;
 
 impl ClusterRegistry {
-    pub(super) fn set_tenancy(&mut self, name: &PartitionGroupName, tenancy: &Tenancy) -> Outcome {
+    pub(super) fn set_tenancy(&mut self, name: &PartitionGroupName, tenancy: &Tenancy, version: u32) -> Outcome {
         check_not_reserved("partition_group", name)?;
         for namespace in tenancy.default_namespaces() {
             if let Some(other) = self.default_by_rule(namespace).filter(|other| *other != name) {
                 let (namespace, partition_group) = (namespace.to_owned(), other.clone());
                 return Ok(Reply::Refused(Refusal::SecondDefault { namespace, partition_group }));
             }
+        }
+
+        if version >= version::NAMESPACE_MOVES {
+            self.check_room_for_holds(tenancy)?;
         }
 
         let tenancy = Some(tenancy).filter(|tenancy| **tenancy != Tenancy::default());
@@ -43,25 +48,44 @@ impl ClusterRegistry {
             )));
         }
 
-        self.replace_tenancy(name, tenancy);
+        self.replace_tenancy(name, tenancy, version);
         Ok(Reply::Done)
     }
 
-    /// Changes a tenancy by the table at the top of this file.
-    pub(super) fn replace_tenancy(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
+    pub(super) fn replace_tenancy(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>, version: u32) {
         if self.tenancies.get(name).map(Arc::as_ref) == tenancy {
             return;
         }
+
+        if version >= version::NAMESPACE_MOVES {
+            self.note_default_users(version);
+            self.hold_defaults(name, tenancy);
+            self.store_tenancy(name, tenancy);
+        } else {
+            self.replace_tenancy_without_moves(name, tenancy);
+        }
+        self.release_defaults(version);
+    }
+
+    fn store_tenancy(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
+        match tenancy {
+            Some(tenancy) => self.tenancies.insert(name.clone(), Arc::new(tenancy.clone())),
+            None => self.tenancies.remove(name),
+        };
+    }
+
+    /// Changes a tenancy by the table at the top of this file.
+    fn replace_tenancy_without_moves(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
         let mut held = self.usable_defaults();
         held.append(&mut self.held_defaults);
 
         let before: BTreeSet<&str> =
             self.tenancies.get(name).into_iter().flat_map(|it| it.default_namespaces()).collect();
         let after: BTreeSet<&str> = tenancy.into_iter().flat_map(Tenancy::default_namespaces).collect();
-        for &withdrawn in before.difference(&after).take(WITHDRAWN_DEFAULTS_MAX.saturating_sub(held.len())) {
+        for &withdrawn in before.difference(&after).take(NAMESPACES_MAX.saturating_sub(held.len())) {
             held.entry(withdrawn.to_owned()).or_insert_with(|| name.clone());
         }
-        for &added in after.difference(&before).filter(|added| self.may_have_unidentified_client(added)) {
+        for &added in after.difference(&before).filter(|added| self.unidentified_client(added).is_some()) {
             if let Some(former) =
                 self.next_default(added).filter(|it| *it != name && self.access(it, None) >= Access::Use)
             {
@@ -69,10 +93,7 @@ impl ClusterRegistry {
             }
         }
 
-        match tenancy {
-            Some(tenancy) => self.tenancies.insert(name.clone(), Arc::new(tenancy.clone())),
-            None => self.tenancies.remove(name),
-        };
+        self.store_tenancy(name, tenancy);
 
         let usable = self.usable_defaults();
         held.retain(|namespace, group| {
@@ -81,38 +102,24 @@ impl ClusterRegistry {
             usable.get(namespace) != Some(group) && !is_replaced
         });
         self.held_defaults = held;
-        self.release_defaults();
     }
 
     /// Ends the holds that have no reason left.
-    pub(in crate::machine) fn release_defaults(&mut self) {
-        let mut held = std::mem::take(&mut self.held_defaults);
-        held.retain(|namespace, group| self.must_hold(namespace, group));
-        self.held_defaults = held;
+    pub(in crate::machine) fn release_defaults(&mut self, version: u32) {
+        self.retain_holds(if version >= version::NAMESPACE_MOVES { Self::awaits_move } else { Self::must_hold });
     }
 
     fn must_hold(&self, namespace: &str, group: &PartitionGroupName) -> bool {
         self.client_identities.count_in(namespace) > 0
             || self.is_withdrawn_default(namespace, group)
-            || self.access(group, None) >= Access::Use && self.may_have_unidentified_client(namespace)
-    }
-
-    /// A sidecar with a certificate of an earlier release has no identity. Outside its Cluster's namespace it is named
-    /// `POD.NAMESPACE`, and any other may belong to every namespace.
-    fn may_have_unidentified_client(&self, namespace: &str) -> bool {
-        let identified: usize = self.client_identities.counts().map(|(_, count)| count).sum();
-        let may_belong = |name: &MemberName| name.as_str().split_once('.').is_none_or(|(_, own)| own == namespace);
-        identified < self.clients.len()
-            && self.clients.values().any(|it| may_belong(&it.name) && self.client_identities.get(&it.name).is_none())
+            || self.access(group, None) >= Access::Use && self.unidentified_client(namespace).is_some()
     }
 
     /// Returns the defaults by the current rules, for the namespaces in which a registered sidecar can use its default.
     fn usable_defaults(&self) -> BTreeMap<String, PartitionGroupName> {
         let usable = self.client_identities.counts().filter_map(|(identity, _)| {
             let group = self.next_default(&identity.namespace)?;
-            let can_use =
-                self.partition_groups.contains_key(group) && self.access(group, Some(identity)) >= Access::Use;
-            can_use.then(|| (identity.namespace.clone(), group.clone()))
+            self.can_use(group, Some(identity)).then(|| (identity.namespace.clone(), group.clone()))
         });
         usable.collect()
     }
@@ -121,7 +128,8 @@ impl ClusterRegistry {
     pub(super) fn restore_tenancies(
         &mut self,
         restored: &BTreeMap<PartitionGroupName, Arc<Tenancy>>,
-        withdrawn_defaults: &BTreeMap<String, PartitionGroupName>,
+        held_defaults: &BTreeMap<String, PartitionGroupName>,
+        version: u32,
     ) {
         for (name, restored) in restored {
             let mut restored = Tenancy::clone(restored);
@@ -140,8 +148,12 @@ impl ClusterRegistry {
 
         // A default of the backup's rules is withdrawn too if the newer rules lack it.
         let by_rule = restored.iter().flat_map(|(group, it)| it.default_namespaces().map(move |name| (name, group)));
-        let former = by_rule.chain(withdrawn_defaults.iter().map(|(name, group)| (name.as_str(), group)));
-        for (namespace, group) in former.take(WITHDRAWN_DEFAULTS_MAX.saturating_sub(self.held_defaults.len())) {
+        if version >= version::NAMESPACE_MOVES {
+            return self.restore_holds(&by_rule.collect(), held_defaults);
+        }
+
+        let former = by_rule.chain(held_defaults.iter().map(|(name, group)| (name.as_str(), group)));
+        for (namespace, group) in former.take(NAMESPACES_MAX.saturating_sub(self.held_defaults.len())) {
             self.held_defaults.entry(namespace.to_owned()).or_insert_with(|| group.clone());
         }
         self.held_defaults = self.withdrawn_defaults();
@@ -156,12 +168,20 @@ impl ClusterRegistry {
         self.check_client_quotas(&record.name, identity)?;
         let reply = self.register_member(record, version)?;
         let is_client = self.clients.contains_key(&record.name);
-        self.set_client_identity(&record.name, is_client.then(|| identity.clone()));
+        self.set_client_identity(&record.name, is_client.then(|| identity.clone()), version);
         Ok(reply)
     }
 
-    pub(super) fn set_client_identity(&mut self, name: &MemberName, identity: Option<ClientIdentity>) {
-        let Some(former) = self.client_identities.set(name, identity) else { return self.release_defaults() };
+    pub(super) fn set_client_identity(&mut self, name: &MemberName, identity: Option<ClientIdentity>, version: u32) {
+        let former = self.client_identities.set(name, identity);
+        if version >= version::NAMESPACE_MOVES {
+            if let Some(former) = former {
+                self.note_default_user(former);
+            }
+            return;
+        }
+
+        let Some(former) = former else { return self.release_defaults(version) };
         if self.held_defaults.get(&former.namespace).is_some_and(|group| !self.must_hold(&former.namespace, group)) {
             self.held_defaults.remove(&former.namespace);
         }

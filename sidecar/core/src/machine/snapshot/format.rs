@@ -101,6 +101,8 @@ pub(super) enum Part<'a> {
     HaltingDeadLetter(TaskId),
     /// In place of `Schedule`, for one that forbids overlap.
     ExclusiveSchedule(Cow<'a, ScheduleId>, Box<Cow<'a, Schedule>>),
+    /// A namespace that has used the cluster's default partition group.
+    DefaultUser(Cow<'a, str>),
 }
 
 /// The scalar state of the machine.

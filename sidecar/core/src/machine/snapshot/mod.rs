@@ -162,6 +162,7 @@ impl MachineImage {
             tenancies,
             held_defaults,
             client_identities,
+            default_users,
         } = &self.registry;
         let head = std::iter::once(Part::Head(self.head.clone()));
         let sessions = self.sessions.iter().map(|(id, session)| Part::Session(*id, Ref(session)));
@@ -193,6 +194,7 @@ impl MachineImage {
         let identities =
             client_identities.iter().map(|(name, identity)| Part::ClientIdentity(Ref(name), Ref(identity)));
         let registry = registry.chain(tenancies).chain(held_defaults).chain(identities);
+        let registry = registry.chain(default_users.keys().map(|namespace| Part::DefaultUser(Ref(namespace))));
         let maps = self.maps.iter().flat_map(|(name, map)| {
             let cut = usize::from(is_on(Mutant::CutSnapshotShort));
             let entries = map.entries().iter().take(map.entries().len().saturating_sub(cut));
@@ -212,7 +214,7 @@ impl MachineImage {
         });
         let locks = locks.chain(self.reserved_locks.keys().map(|name| Part::ReservedLock(Ref(name))));
         let queues = self.queues.iter().flat_map(|(id, queue)| {
-            let tasks = queue.tasks.iter().map(|(id, task)| Part::Task(*id, Ref(task)));
+            let tasks = queue.stored_tasks(self.head.version).map(|(id, task)| Part::Task(id, task));
             let settled = queue.results.iter().map(|(at, id, result, unread)| match unread {
                 None => Part::ReadResult(at, id, Ref(result)),
                 Some(unread) if unread.is_requested => Part::RequestedResult(at, id, Ref(result), unread.since_ms),

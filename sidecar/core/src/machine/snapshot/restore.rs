@@ -199,6 +199,9 @@ impl Restorer {
             Part::HeldDefault(namespace, group) => {
                 registry.held_defaults.insert(namespace.into_owned(), group.into_owned()).is_none().then_some(())?;
             }
+            Part::DefaultUser(namespace) => {
+                registry.default_users.insert(namespace.into_owned(), ()).is_none().then_some(())?;
+            }
             Part::ClientIdentity(name, identity) => {
                 registry.clients.contains_key(&*name).then_some(())?;
                 registry.client_identities.set(&name, Some(identity.into_owned())).is_none().then_some(())?;

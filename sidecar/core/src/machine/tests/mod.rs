@@ -37,6 +37,7 @@ mod restores;
 mod results;
 mod schedules;
 mod sequences;
+mod serving;
 mod sessions;
 mod shards;
 mod shares;

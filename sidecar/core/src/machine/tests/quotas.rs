@@ -4,12 +4,12 @@ use super::registry::{first_use, member, of_one_replica, record_primitive};
 use super::*;
 use crate::command::{AwaitMode, Fence, FenceSource, QueueOp, Settlement, Submission, TaskStatus};
 use crate::limits::NAMES_PER_TRIM;
-use crate::quota::ChargedMemory;
+use crate::quota::{Admission, Allowance, ChargedMemory};
 use crate::registry::{MemberKind, ReplicationOptions};
 use crate::tenancy::{Access, ClientIdentity, ClientRule, Quota, Tenancy};
 
 fn charged(partition: &Partition) -> ChargedMemory {
-    partition.machine.footprint().into()
+    Allowance::UNLIMITED.charge(partition.machine.footprint())
 }
 
 fn set_tenancy(group: &str, clients: Option<Vec<ClientRule>>, quota: Quota) -> Command {
@@ -27,7 +27,10 @@ fn a_full_map_stops_data_and_only_a_flood_of_claims_stops_claims() {
     const QUOTA: u64 = 40_000;
     let mut partition = Partition::newest();
     let session = partition.session("a");
-    let admits = |partition: &Partition, command| charged(partition).admits(QUOTA, &command, &partition.machine);
+    let admits = |partition: &Partition, command| {
+        let admission = Admission { quota_bytes: QUOTA, used: charged(partition), in_flight: ChargedMemory::default() };
+        admission.admit(&Envelope { request: None, command }, &partition.machine).is_ok()
+    };
     let growth = |partition: &Partition| {
         [put("m", "k", "v"), join("g", session), acquire("l", session)].map(|command| admits(partition, command))
     };

@@ -1,4 +1,4 @@
-//! Rules in the registry, and the defaults of namespaces.
+//! Rules in the registry, and the defaults of namespaces below machine version 13.
 
 use super::registry::{create_partition_group, delete, first_use, member, record, register};
 use super::*;
@@ -9,7 +9,7 @@ use crate::tenancy::{Access, ClientIdentity, ClientRule, Tenancy};
 use crate::timeline::Timeline;
 
 /// Returns a cluster with the partition groups `shared`, which is its default, `shop` and `next`.
-fn cluster() -> Partition {
+pub(super) fn cluster() -> Partition {
     let mut cluster = Partition::management();
     cluster.ok(register(member("m", MemberKind::Persistent, 1, 1, 1)));
     cluster.ok(Command::RaiseVersion(version::TENANTS));
@@ -21,18 +21,18 @@ fn cluster() -> Partition {
 }
 
 /// Returns the command that admits only these namespaces to a group, as their default.
-fn give(group: &str, namespaces: &[&str]) -> Command {
+pub(super) fn give(group: &str, namespaces: &[&str]) -> Command {
     let rules = namespaces.iter().map(|name| ClientRule { is_default: true, ..ClientRule::new(*name, Access::Use) });
     let tenancy = Tenancy { clients: Some(rules.collect()), ..Tenancy::default() };
     registry(RegistryOp::SetTenancy { partition_group: group.into(), tenancy })
 }
 
-fn start(pod: &str, namespace: &str) -> Command {
+pub(super) fn start(pod: &str, namespace: &str) -> Command {
     let record = Box::new(member(pod, MemberKind::Ephemeral, 0, 0, 7));
     registry(RegistryOp::RegisterClient { record, identity: ClientIdentity::new(namespace, pod) })
 }
 
-fn stop(pod: &str) -> Command {
+pub(super) fn stop(pod: &str) -> Command {
     registry(RegistryOp::ForgetMember(pod.into()))
 }
 
@@ -41,7 +41,7 @@ fn access(cluster: &Partition, group: &str, namespace: &str) -> Access {
 }
 
 /// Asserts the default that the namespace `team` is shown after each command, and that a snapshot loses nothing.
-fn assert_defaults(steps: impl IntoIterator<Item = (Command, &'static str)>) {
+pub(super) fn assert_defaults(steps: impl IntoIterator<Item = (Command, &'static str)>) {
     let mut cluster = cluster();
     for (step, (command, expected)) in steps.into_iter().enumerate() {
         cluster.ok(command);

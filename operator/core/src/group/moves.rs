@@ -1,0 +1,61 @@
+//! Decides which namespaces move to a PartitionGroup, and describes those that wait.
+
+use coterie_core::serving::{self, DefaultRecords as _, Requester};
+use coterie_core::version;
+use coterie_crds::PartitionGroup;
+
+use crate::members::{HeldDefault, MembersView};
+use crate::{condition, names};
+
+/// Iterates over the namespaces in the annotation.
+fn requested(group: &PartitionGroup) -> impl Iterator<Item = &str> {
+    let annotation = group.metadata.annotations.as_ref().and_then(|all| all.get(names::MOVE_ANNOTATION));
+    annotation.into_iter().flat_map(|list| list.split([',', ' ', '\n'])).filter(|namespace| !namespace.is_empty())
+}
+
+/// Returns the requested namespaces that wait for this group. The members refuse those that still have sidecars.
+///
+/// A namespace without a rule moves only to the Cluster's default.
+pub fn due<'a>(group: &'a PartitionGroup, view: &MembersView) -> Vec<&'a str> {
+    let waits = |namespace: &&str| {
+        let next = view.default_by_rule(namespace).or_else(|| serving::group_of(view, Requester::Cluster));
+        view.held_default(namespace).is_some_and(|held| held != group.group_name())
+            && next.is_some_and(|next| next == group.group_name())
+    };
+    requested(group).filter(|_| has_moves(view)).filter(waits).collect()
+}
+
+/// Returns the requested namespaces that have yet to arrive, if any has. The annotation keeps only those: a request that
+/// stayed would allow the next move too, such as that of a removed tenant into the Cluster's default.
+pub fn remaining<'a>(group: &'a PartitionGroup, view: &MembersView) -> Option<Vec<&'a str>> {
+    let has_arrived = |namespace: &&str| {
+        serving::group_of(view, Requester::Client(namespace)).is_some_and(|name| name == group.group_name())
+    };
+    let (arrived, remaining): (Vec<_>, Vec<_>) = requested(group).partition(has_arrived);
+    (has_moves(view) && !arrived.is_empty()).then_some(remaining)
+}
+
+fn has_moves(view: &MembersView) -> bool {
+    view.machine_version() >= Some(version::NAMESPACE_MOVES)
+}
+
+/// Describes the matching namespaces to which a rule gives another default than they have, if there are any.
+pub(super) fn describe_waiting(view: &MembersView, matches: impl Fn(&HeldDefault) -> bool) -> Option<String> {
+    let waiting = || view.held_defaults().iter().filter(|held| !held.next_partition_group.is_empty() && matches(held));
+    let HeldDefault { namespace, next_partition_group, .. } = waiting().next()?;
+    let each: Vec<String> =
+        waiting().map(|held| format!("{} keeps `{}`", held.namespace, held.partition_group)).collect();
+
+    let fix = if has_moves(view) {
+        format!(
+            "scale all its workloads with a sidecar to 0, copy its maps, and annotate the PartitionGroup of `{next_partition_group}` with `{}: {namespace}`",
+            names::MOVE_ANNOTATION
+        )
+    } else {
+        format!(
+            "below machine version {} it moves as soon as its last client sidecar stops, and its terms start afresh, so remove `default` from its rule until the Cluster is upgraded",
+            version::NAMESPACE_MOVES
+        )
+    };
+    Some(format!("a namespace keeps its former default partition group ({}): {fix}", condition::list_some(&each, ", ")))
+}

@@ -1,0 +1,210 @@
+//! Which partition group serves whom, and what changes that.
+
+use super::registry::{create_partition_group, delete, first_use, member, record, register};
+use super::tenancy::{assert_defaults, give, start, stop};
+use super::*;
+use crate::command::{RestoreOp, RestorePlan};
+use crate::registry::MemberKind;
+use crate::routing;
+use crate::serving::{FileDefault, Requester, Source, group_of, serving_group};
+use crate::tenancy::ClientIdentity;
+use crate::timeline::Timeline;
+
+const UPGRADE: Command = Command::RaiseVersion(version::NAMESPACE_MOVES);
+
+fn cluster(commands: impl IntoIterator<Item = Command>) -> Partition {
+    let mut cluster = tenancy::cluster();
+    for command in [UPGRADE].into_iter().chain(commands) {
+        cluster.ok(command);
+    }
+    cluster
+}
+
+fn add(name: &str) -> Command {
+    create_partition_group(record(name, 1, &[("m", 1)]))
+}
+
+fn set_default(name: &str) -> Command {
+    registry(RegistryOp::SetDefaultGroup { name: name.into(), is_initial: false })
+}
+
+/// Returns the last step of a move of `team`, in a cluster that has ended no generation.
+fn move_to(group: &str) -> Command {
+    registry(RegistryOp::MoveNamespace { namespace: "team".to_owned(), to: group.into(), generation: 0 })
+}
+
+/// Returns the commands after which the namespaces `tenant`, `waiting`, `dismissed` and `removed` are what they say.
+fn tenants() -> [Command; 5] {
+    [
+        start("pod", "waiting"),
+        give("shop", &["dismissed"]),
+        give("shop", &["tenant", "waiting"]),
+        give("next", &["removed"]),
+        delete("next", true),
+    ]
+}
+
+#[test]
+fn each_requester_is_served_by_the_first_row_that_applies() {
+    use Requester::{Client, Cluster};
+    let (tenants, ambiguous) = (cluster(tenants()), cluster([delete("shared", true)]));
+    let single = cluster([delete("shared", true), delete("next", true)]);
+    let without_default = cluster([give("shop", &["tenant"]), delete("shared", true), delete("next", true)]);
+    let [written, generated] = [false, true].map(|is_generated| FileDefault { name: "file".into(), is_generated });
+
+    let table = [
+        (&tenants, Client("tenant"), None, Some(("shop", Source::Rule))),
+        (&tenants, Client("waiting"), None, Some(("shared", Source::Held))),
+        (&tenants, Client("dismissed"), None, Some(("shop", Source::Held))),
+        (&tenants, Client("removed"), None, Some(("next", Source::Held))),
+        (&tenants, Client("other"), None, Some(("shared", Source::Cluster))),
+        (&tenants, Client("tenant"), Some(&generated), Some(("shop", Source::Rule))),
+        (&tenants, Client("waiting"), Some(&written), Some(("file", Source::File))),
+        (&tenants, Cluster, None, Some(("shared", Source::Cluster))),
+        (&tenants, Cluster, Some(&generated), Some(("shared", Source::Cluster))),
+        (&tenants, Cluster, Some(&written), Some(("file", Source::File))),
+        (&without_default, Cluster, None, Some(("shared", Source::Cluster))),
+        (&single, Cluster, Some(&generated), Some(("file", Source::File))),
+        (&single, Client("other"), None, Some(("shop", Source::OnlyGroup))),
+        (&ambiguous, Cluster, None, None),
+    ];
+    for (row, (cluster, requester, file, expected)) in table.into_iter().enumerate() {
+        let registry = cluster.machine.registry();
+        let served = serving_group(registry, requester, file);
+        assert_eq!(served.map(|(group, source)| (group.as_str(), source)), expected, "row {row}");
+
+        if let Client(namespace) = requester {
+            let shown = registry.shown_to(Some(&ClientIdentity::new(namespace, "web")));
+            assert_eq!(
+                serving_group(&shown, Cluster, file).map(|it| it.0),
+                served.map(|it| it.0),
+                "sidecar, row {row}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_hold_from_before_the_upgrade_outlasts_its_pods_and_only_moves_change_the_default() {
+    assert_defaults([
+        (start("pod", "team"), "shared"),
+        (give("shop", &["team"]), "shared"),
+        (UPGRADE, "shared"),
+        (stop("pod"), "shared"),
+        (move_to("shop"), "shop"),
+        (move_to("shop"), "shop"),
+        (give("shop", &[]), "shop"),
+        (give("next", &["team"]), "shop"),
+        (move_to("next"), "next"),
+        (give("next", &[]), "next"),
+        (move_to("shared"), "shared"),
+    ]);
+}
+
+#[test]
+fn a_first_rule_takes_effect_at_once_only_if_the_namespace_has_never_used_the_clusters_default() {
+    let unidentified = |name| register(member(name, MemberKind::Ephemeral, 0, 0, 7));
+    for (history, expected) in [
+        (vec![start("pod", "other"), unidentified("old.other")], "shop"),
+        (vec![give("shared", &[]), start("pod", "team")], "shop"),
+        (vec![start("job", "team"), stop("job")], "shared"),
+        (vec![start("pod", "team"), give("shared", &[]), stop("pod")], "shared"),
+        (vec![unidentified("old.team")], "shared"),
+    ] {
+        let before = [UPGRADE].into_iter().chain(history).map(|command| (command, "shared"));
+        assert_defaults(before.chain([(give("shop", &["team"]), expected)]));
+    }
+}
+
+#[test]
+fn a_removed_tenant_is_denied_until_a_group_is_created_for_it() {
+    for name in ["shop", "renamed"] {
+        let mut cluster = cluster([give("shop", &["team"]), start("pod", "team"), delete("shop", true), stop("pod")]);
+        let resolve = |cluster: &Partition| {
+            let shown = cluster.machine.registry().shown_to(Some(&ClientIdentity::new("team", "web")));
+            routing::resolve(&shown, None, None).map_err(|rejection| rejection.code)
+        };
+        assert_eq!(resolve(&cluster), Err(ErrorCode::Forbidden));
+
+        cluster.ok(give(name, &["team"]));
+        cluster.ok(delete(name, true));
+        assert_eq!(resolve(&cluster), Err(ErrorCode::Forbidden), "rules without a group end no denial");
+
+        cluster.ok(give(name, &["team"]));
+        cluster.ok(add(name));
+        assert_eq!(resolve(&cluster), Ok(name.into()));
+    }
+}
+
+#[test]
+fn a_new_default_of_the_cluster_takes_its_users_along_but_no_dismissed_tenant() {
+    for (history, expected) in [
+        ([start("pod", "team"), give("shop", &["team"]), give("shop", &[])], "next"),
+        ([give("shared", &["team"]), start("pod", "team"), give("shared", &[])], "shared"),
+    ] {
+        let before = [UPGRADE].into_iter().chain(history).map(|command| (command, "shared"));
+        assert_defaults(before.chain([(set_default("next"), expected)]));
+    }
+}
+
+#[test]
+fn a_move_needs_a_rule_no_sidecar_and_the_newest_generation() {
+    let mut cluster = cluster([start("pod", "team"), give("shop", &["team"])]);
+    assert_eq!(cluster.rejected(move_to("next")).code, ErrorCode::InvalidArgument);
+    assert!(cluster.rejected(move_to("shop")).message.contains("such as `pod`"));
+
+    cluster.ok(stop("pod"));
+    assert_eq!(cluster.ok(registry(RegistryOp::ReserveGeneration)), Reply::Count(1));
+    assert_eq!(cluster.rejected(move_to("shop")).code, ErrorCode::Overloaded);
+}
+
+#[test]
+fn a_tenant_that_is_added_beside_a_used_open_default_starts_above_its_terms() {
+    let cluster = cluster([first_use("shared", "workers"), give("new", &["team"]), add("new")]);
+    let generation = |name: &str| cluster.machine.registry().group(&name.into()).unwrap().generation;
+    assert!(generation("new") > generation("shared"));
+}
+
+#[test]
+fn neither_a_restore_nor_copied_volumes_move_a_namespace() {
+    let former = cluster(tenants()).machine;
+    let backup = former.registry();
+    let mut restored = cluster([give("shop", &["tenant", "waiting"])]);
+    let begun = restored.ok(registry(RegistryOp::Restore(RestoreOp::Begin(Timeline(1)))));
+    let Reply::Count(generation) = begun else { panic!("{begun:?}") };
+    let (groups, default_group) = (backup.partition_groups.values().cloned().collect(), backup.default_group.clone());
+    let plan = RestorePlan { generation, groups, runs: BTreeMap::new(), default_group };
+    let finish = RestoreOp::FinishWithTenancies(plan, backup.tenancies.clone(), backup.held_defaults.clone());
+    restored.ok(registry(RegistryOp::Restore(finish)));
+
+    for machine in [restored.machine, former.clone().into_continued(Timeline(1)).unwrap()] {
+        for client in ["tenant", "waiting", "dismissed", "removed", "other"].map(Requester::Client) {
+            assert_eq!(group_of(machine.registry(), client), group_of(backup, client), "{client:?}");
+        }
+    }
+}
+
+#[test]
+fn raised_terms_end_no_claim_and_apply_to_old_and_new_names() {
+    const GENERATION: u64 = 5;
+    let mut partition = Partition::newest();
+    partition.ok(Command::Recover(1));
+    let session = partition.session("pod");
+    partition.join("led", session);
+    partition.ok(create("idle"));
+    let (leader, (held, _)) = (partition.leader("led"), lock_request(&partition.ok(acquire("l", session))));
+
+    for generation in [GENERATION, GENERATION - 1] {
+        assert_eq!(partition.events(Command::RaiseTerms(generation)), []);
+    }
+    assert_eq!((partition.leader("led"), partition.machine.recoveries()), (leader, 1));
+    assert_eq!(partition.rejected(Command::RaiseTerms(u64::MAX)).code, ErrorCode::InvalidArgument);
+    partition.assert_restorable();
+
+    partition.ok(lock("l", LockOp::Release(held)));
+    assert!(lock_request(&partition.ok(acquire("l", session))).0 > Token(GENERATION << TERM_BITS));
+    for name in ["idle", "new"] {
+        partition.join(name, session);
+        assert!(partition.leader(name).0 > Term(GENERATION << TERM_BITS), "{name}");
+    }
+}
