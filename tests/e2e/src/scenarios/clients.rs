@@ -98,14 +98,14 @@ pub(super) fn put(context: &Context<'_>, pod: &str) -> Result<()> {
 }
 
 /// Takes the Backup `saved` to a new claim.
-pub(super) fn back_up(context: &Context<'_>) -> Result<()> {
+pub(super) fn back_up(context: &Context<'_>, cluster: &str) -> Result<()> {
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     });
     let backup = json!({
         "apiVersion": "coterie.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "saved"},
-        "spec": {"clusterRef": {"name": CLUSTER}, "storage": {"claimName": "backups"}},
+        "spec": {"clusterRef": {"name": cluster}, "storage": {"claimName": "backups"}},
     });
     context.kube.apply(&format!("{claim}\n{backup}"))?;
     context.kube.wait_condition((BACKUPS, "saved"), "Complete", "True", READY_TIMEOUT).map(drop)
@@ -156,7 +156,7 @@ fn clients_after_restore(context: &Context<'_>) -> Result<()> {
     create_cluster(context)?;
     start(context, &client_pod(context, "web"))?;
     put(context, "web")?;
-    back_up(context)?;
+    back_up(context, CLUSTER)?;
     let container = fixture::container(kube, "web", "coterie")?;
 
     let plain = manifests::single_member(CLUSTER);

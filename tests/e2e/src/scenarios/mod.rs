@@ -511,6 +511,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     shards::SHARDS_ROLLOUT,
     tenants::TENANTS,
     tenants::TENANTS_ADDED_LATER,
+    tenants::life::TENANT_LIFE,
     platform::ASSIGNED_USER,
     platform::CRASH_LOOP_DRAIN,
     plugin::KUBECTL_PLUGIN,

@@ -72,7 +72,7 @@ fn run_under_policy(context: &Context<'_>) -> Result<()> {
     let value = kube.run(&["exec", "web", "-c", "coterie", "--", "/coterie", "map", "get", "m", "k"])?;
     ensure!(value.trim() == "v", "the entry is {value}");
     clients::put(context, "web")?;
-    clients::back_up(context)?;
+    clients::back_up(context, CLUSTER)?;
 
     let operators = context.installation.kubectl().list("deployments", context.installation.operator_labels())?;
     let mut spec = operators.first().context("there is no operator")?["spec"]["template"]["spec"].clone();

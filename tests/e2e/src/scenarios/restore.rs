@@ -43,7 +43,7 @@ const ENTRY: &str = "/v1/maps/kept/entries/key?partition-group=ledger";
 
 fn restore_repeated(context: &Context<'_>) -> Result<()> {
     clients::create_cluster(context)?;
-    clients::back_up(context)?;
+    clients::back_up(context, CLUSTER)?;
 
     for (is_trial, reason, words) in [
         (false, "Restored", "as timeline 5"),

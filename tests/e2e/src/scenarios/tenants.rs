@@ -14,6 +14,8 @@ use crate::manifests::{self, CLUSTER, GROUP};
 use crate::page::Page;
 use crate::poll;
 
+pub(super) mod life;
+
 pub(super) const TENANTS: Scenario = scenario(
     "tenants",
     false,
@@ -130,13 +132,18 @@ fn patch_group(context: &Context<'_>, group: &str, spec: Value) -> Result<()> {
 }
 
 fn tenants(context: &Context<'_>) -> Result<()> {
+    with_namespaces(context, share_a_cluster)
+}
+
+/// Runs `steps` with the namespaces of production and staging.
+fn with_namespaces(context: &Context<'_>, steps: fn(&Context<'_>, &Kubectl, &Kubectl) -> Result<()>) -> Result<()> {
     let [production, staging] = ["e2e-production", "e2e-staging"].map(|name| context.kube.namespaced(name));
     for kube in [&production, &staging] {
         let metadata = json!({"name": kube.namespace(), "labels": {LABEL: "tenants"}});
         kube.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string())?;
     }
 
-    let result = share_a_cluster(context, &production, &staging);
+    let result = steps(context, &production, &staging);
     let deleted = context.kube.run(&["delete", "namespace", production.namespace(), staging.namespace()]);
     result.and(deleted.map(drop))
 }
@@ -317,7 +324,7 @@ fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     wait_ready(context)?;
     clients::start(context, &pod("first"))?;
     clients::put(context, "first")?;
-    clients::back_up(context)?;
+    clients::back_up(context, CLUSTER)?;
 
     context.step("rules are applied to members that are too old, and a new pod waits");
     apply_group("team", json!([{"namespace": kube.namespace(), "default": true}]))?;
@@ -335,8 +342,9 @@ fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     assert_joins("first", "raft")?;
     assert_joins("second", "raft")?;
 
-    context.step("all its pods stop once");
+    context.step("all its pods stop, and the namespace is moved");
     kube.run(&["delete", "pod", "first", "second"])?;
+    kube.run(&["annotate", PARTITION_GROUPS, "team", &format!("coterie.dev/move-namespaces={}", kube.namespace())])?;
     wait_group_ready(context, "team")?;
     clients::start(context, &pod("third"))?;
     assert_joins("third", "team")?;
