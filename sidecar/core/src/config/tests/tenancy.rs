@@ -79,3 +79,15 @@ fn rules_need_certificates_and_give_a_namespace_one_default() {
     let twice = format!("{}  blog: {{type: raft, members: [member-1], {rule}}}\n", file(rule));
     assert!(only_problem(&twice).contains("the namespace `a` has the default `shop` already"));
 }
+
+#[test]
+fn a_memory_quota_without_a_unit_is_warned_of() {
+    let warnings = |size| accepted(&file(&format!("quota: {{memory: {size}}}"))).warnings;
+    for size in ["32", "'32'", "4096"] {
+        let warning = warnings(size)[0].to_string();
+        assert!(warning.contains("partition-groups.shop.quota.memory") && warning.contains("means bytes"), "{warning}");
+    }
+    for size in ["32Mi", "33554432"] {
+        assert_eq!(warnings(size), []);
+    }
+}
