@@ -45,10 +45,10 @@ fn restore_repeated(context: &Context<'_>) -> Result<()> {
     clients::create_cluster(context)?;
     clients::back_up(context, CLUSTER)?;
 
-    for (is_trial, reason, words) in [
-        (false, "Restored", "as timeline 5"),
-        (false, "RestoreFailed", "at least 6"),
-        (true, "Restored", "as timeline 5"),
+    for (is_trial, condition, reason, words) in [
+        (false, "Restored", "Restored", "as timeline 5"),
+        (false, "Ready", "RestoreFailed", "at least 6"),
+        (true, "Restored", "Restored", "as timeline 5"),
     ] {
         context.kube.run(&["delete", CLUSTERS, CLUSTER, "--cascade=foreground"])?;
         context.kube.run(&["delete", "persistentvolumeclaims", "--selector=coterie.dev/cluster"])?;
@@ -56,7 +56,7 @@ fn restore_repeated(context: &Context<'_>) -> Result<()> {
         let mut cluster = manifests::single_member(CLUSTER);
         cluster["spec"]["bootstrap"] = json!({"backup": {"name": "saved", "timeline": 5, "trial": is_trial}});
         context.kube.apply(&cluster.to_string())?;
-        let message = fixture::wait_reason(context, "Restored", reason)?;
+        let message = fixture::wait_reason(context, condition, reason)?;
         ensure!(message.contains(words), "{message}");
     }
     Ok(())
