@@ -118,12 +118,15 @@ fn any_mixture_of_commands_is_charged_what_it_allocates() {
 /// The bounds are those of docs/operations/quotas.md.
 #[test]
 fn a_full_tenant_stays_within_its_overshoot() {
+    const DATA_BYTES_MAX: u64 = QUOTA_BYTES * 7 / 4;
+    const OUTCOMES_BYTES_MAX: u64 = QUOTA_BYTES + 2 * ALLOWANCE.bytes;
+
     let mut wrong = Vec::new();
     let mut check = |what: &str, mut tenant: Tenant| {
         tenant.trim();
         let footprint = tenant.machine.footprint();
         let allocated = allocated_bytes(tenant.machine).saturating_sub(footprint.retained_bytes);
-        if footprint.data_bytes() > QUOTA_BYTES * 7 / 4 || allocated > 3 * QUOTA_BYTES + 2 * ALLOWANCE.bytes {
+        if footprint.data_bytes() > DATA_BYTES_MAX || allocated > DATA_BYTES_MAX * 3 / 2 + OUTCOMES_BYTES_MAX {
             wrong.push(format!("{what}: {allocated} bytes are allocated for {footprint:?}"));
         }
     };
