@@ -56,7 +56,7 @@ fn an_import_names_a_bad_line_can_be_repeated_and_overwrites_only_with_the_flag(
 
         shell.exits(0, "coterie map put m 7 newer").await;
         let repeated = shell.exits(4, "coterie map import m good 2>&1").await;
-        for words in ["line 7: `7` exists", "imported 901, unchanged 198, expired 0, conflicting 1", "--overwrite"] {
+        for words in ["line 7: \"7\" exists", "imported 901, unchanged 198, expired 0, conflicting 1", "--overwrite"] {
             assert!(repeated.contains(words), "{repeated}");
         }
         assert_eq!(shell.exits(0, "coterie map get m 7").await, "newer");
