@@ -32,7 +32,7 @@ pub struct ClientRule {
     pub access: Access,
 
     /// Whether this partition group serves the whole namespace's requests that name none. A namespace has one default.
-    /// One that has used another keeps it until the annotation `coterie.dev/move-namespaces` names the namespace.
+    /// It keeps that of an earlier rule, or the Cluster's once used, until the annotation `coterie.dev/move-namespaces` names it.
     #[serde(default, rename = "default", skip_serializing_if = "std::ops::Not::not")]
     pub is_default: bool,
 }

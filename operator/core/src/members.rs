@@ -47,7 +47,7 @@ pub struct MemberReport {
     pub timeline: u32,
     /// The client rules and quotas, by partition group. The group may not exist yet.
     pub tenancies: BTreeMap<String, Tenancy>,
-    /// The namespaces that keep a former default partition group.
+    /// The namespaces that wait for their next default partition group.
     pub held_defaults: Vec<HeldDefault>,
 }
 
@@ -58,7 +58,7 @@ pub struct HeldDefault {
     pub namespace: String,
     /// The default in use.
     pub partition_group: String,
-    /// The default that the rules give it. Empty if they give it none.
+    /// The default that the rules give it, or else the Cluster's.
     pub next_partition_group: String,
 }
 

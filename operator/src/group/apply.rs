@@ -42,16 +42,17 @@ pub(super) async fn move_namespaces(
     observed: &mut ObservedState,
     members_client: &MembersClient,
 ) -> Result<Option<RulesObstacle>, Error> {
-    let mut obstacle = None;
+    let (mut obstacle, mut moved) = (None, Vec::new());
     for namespace in moves::due(group, &observed.view) {
         let outcome = members_client.move_namespace(observed, namespace, group.group_name()).await;
         if outcome == AdminOutcome::Done {
+            moved.push(namespace);
             observed.view = members_client.poll(observed).await;
         }
         obstacle = obstacle.or(RulesObstacle::from_move(namespace, &outcome));
     }
 
-    if let Some(remaining) = moves::remaining(group, &observed.view) {
+    if let Some(remaining) = moves::remaining(group, &observed.view, &moved) {
         let list = (!remaining.is_empty()).then(|| remaining.join(","));
         let change = json!({"annotations": {names::MOVE_ANNOTATION: list}});
         patch_metadata(client, &group.metadata, change).await.map_err(Error::MoveAnnotation)?;

@@ -306,6 +306,8 @@ pub const PARTITION_GROUPS_MAX: usize = 64;
 pub const TENANCIES_MAX: usize = 128;
 /// The namespaces and ServiceAccounts that the rules of one partition group name. Exceeded: `invalid_argument`.
 pub const CLIENT_RULES_MAX: usize = 256;
+/// The namespaces that keep a former default, above which no further one gets a default. Exceeded: `limit_reached`.
+pub const NAMESPACES_MAX: usize = 32_768;
 /// How long a member follows its rules for client sidecars without news from the management group. Exceeded: `no_quorum`.
 pub const RULES_AGE_MS_MAX: u64 = 30_000;
 /// The partitions of one partition group. Each costs CPU on every replica. Exceeded: `invalid_argument`.

@@ -28,7 +28,7 @@ pub enum Requester<'a> {
 pub enum Source {
     /// The sidecar's configuration file names it.
     File,
-    /// The namespace has used it, and has not been moved.
+    /// It was the namespace's default, and the namespace has not been moved.
     Held,
     /// Its rules make it the namespace's default.
     Rule,

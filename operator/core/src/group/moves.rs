@@ -13,23 +13,23 @@ fn requested(group: &PartitionGroup) -> impl Iterator<Item = &str> {
     annotation.into_iter().flat_map(|list| list.split([',', ' ', '\n'])).filter(|namespace| !namespace.is_empty())
 }
 
-/// Returns the requested namespaces that wait for this group. The members refuse those that still have sidecars.
+/// Returns the requested namespaces whose next default is this group. The members refuse those that still have sidecars.
 ///
-/// A namespace without a rule moves only to the Cluster's default.
+/// A namespace without a rule moves only to the Cluster's default. The members do not report its hold, so only their
+/// answer to the move says that it has arrived.
 pub fn due<'a>(group: &'a PartitionGroup, view: &MembersView) -> Vec<&'a str> {
     let waits = |namespace: &&str| {
         let next = view.default_by_rule(namespace).or_else(|| serving::group_of(view, Requester::Cluster));
-        view.held_default(namespace).is_some_and(|held| held != group.group_name())
-            && next.is_some_and(|next| next == group.group_name())
+        next.is_some_and(|next| next == group.group_name())
     };
     requested(group).filter(|_| has_moves(view)).filter(waits).collect()
 }
 
 /// Returns the requested namespaces that have yet to arrive, if any has. The annotation keeps only those: a request that
 /// stayed would allow the next move too, such as that of a removed tenant into the Cluster's default.
-pub fn remaining<'a>(group: &'a PartitionGroup, view: &MembersView) -> Option<Vec<&'a str>> {
+pub fn remaining<'a>(group: &'a PartitionGroup, view: &MembersView, moved: &[&str]) -> Option<Vec<&'a str>> {
     let has_arrived = |namespace: &&str| {
-        serving::group_of(view, Requester::Client(namespace)).is_some_and(|name| name == group.group_name())
+        moved.contains(namespace) || view.held_default(namespace).is_some_and(|name| name == group.group_name())
     };
     let (arrived, remaining): (Vec<_>, Vec<_>) = requested(group).partition(has_arrived);
     (has_moves(view) && !arrived.is_empty()).then_some(remaining)

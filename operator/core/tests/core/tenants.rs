@@ -250,8 +250,8 @@ fn a_rule_for_a_namespace_that_the_cluster_does_not_admit_is_reported() {
 #[test]
 fn a_cluster_warns_of_quotas_that_do_not_protect_its_tenants() {
     for (quota, reason) in [
-        (json!({"memory": "96Mi", "names": 10}), "NothingToSay"),
-        (json!({"memory": "100Mi", "names": 10}), "QuotasExceedCapacity"),
+        (json!({"memory": "72Mi", "names": 10}), "NothingToSay"),
+        (json!({"memory": "75Mi", "names": 10}), "QuotasExceedCapacity"),
         (json!({"memory": "1Mi", "names": 100_000}), "QuotasExceedCapacity"),
         (json!({"names": 10}), "QuotaMissing"),
     ] {
@@ -318,9 +318,9 @@ fn an_invalid_cluster_holds_back_new_groups_and_dedicated_pods_but_no_rules() {
     assert_eq!((has_rules("web"), has_rules("new")), (true, false));
 }
 
-/// Returns a report in which `web` waits for its move, `gone` was removed, and the Cluster's default is `raft`.
+/// Returns a report in which `web` waits for its move, and the Cluster's default is `raft`.
 fn report_with_holds() -> MemberReport {
-    let held = [["web", "raft", "web"], ["gone", "deleted", ""]].map(|names| {
+    let held = [["web", "raft", "web"]].map(|names| {
         let [namespace, partition_group, next_partition_group] = names.map(str::to_owned);
         HeldDefault { namespace, partition_group, next_partition_group }
     });
@@ -343,10 +343,12 @@ fn a_namespace_moves_only_by_an_annotation_of_its_next_default_which_then_ends()
     assert!(moves::due(&web(), &view(&running)).is_empty());
     assert_eq!(moves::due(&annotated(web()), &view(&running)), ["web"]);
     assert_eq!(moves::due(&annotated(group("raft", json!({}))), &view(&running)), ["gone"]);
-    assert_eq!(moves::remaining(&annotated(web()), &view(&running)), None);
+    assert_eq!(moves::remaining(&annotated(web()), &view(&running), &[]), None);
+    let unmoved = annotated(group("raft", json!({})));
+    assert_eq!(moves::remaining(&unmoved, &view(&running), &[]), Some(vec!["gone"]), "its hold is not reported");
 
     running.held_defaults.remove(0);
-    assert_eq!(moves::remaining(&annotated(web()), &view(&running)), Some(vec!["gone"]));
+    assert_eq!(moves::remaining(&annotated(web()), &view(&running), &["web"]), Some(vec!["gone"]));
 }
 
 #[test]

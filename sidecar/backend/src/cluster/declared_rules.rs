@@ -46,6 +46,16 @@ pub(crate) async fn set(
     for rule in uncontested.clients.iter_mut().flatten() {
         rule.is_default &= before.registry.default_by_rule(&rule.namespace).is_none_or(|group| group == name);
     }
+
+    // Neither must a partition group that is unavailable, and so cannot raise its terms for a new namespace.
+    let mut immediate = uncontested.clone();
+    for rule in immediate.clients.iter_mut().flatten() {
+        rule.is_default &= !before.registry.would_leave_default(&rule.namespace, name);
+    }
+    if immediate != uncontested && before.machine_version >= version::NAMESPACE_MOVES {
+        write(immediate).await?;
+        super::namespace_moves::raise_terms(context, name, Deadline::for_request(context.env())).await?;
+    }
     if uncontested != tenancy && uncontested != recorded(&before, name) {
         write(uncontested).await?;
     }

@@ -22,6 +22,7 @@ pub(crate) async fn begin(
 ) -> Result<BeginRestoreResponse, Rejection> {
     let view = context.cluster_view().view()?;
     version::require("a restore", backup.version().max(version::TIMELINES), view.machine_version)?;
+    let users = backup.registry().users_to_restore(backup.version());
     let backup = backup.registry();
     if voters::management_protocol(context) != Protocol::Raft {
         let message = "a restore needs a management group on disks: put the profile `consensus` before `data-grid`";
@@ -47,7 +48,8 @@ pub(crate) async fn begin(
     let (begun, finished) = (Timeline::of_generation(registry.ended_generations), Timeline::of(view.revision));
     let timeline_min = Timeline::after(backup.ended_generations).max(begun).max(finished.next()).0;
     let unfinished_timeline = if begun > finished && registry.partition_groups.is_empty() { begun.0 } else { 0 };
-    let warnings = default_group_warning(context, backup).into_iter().collect();
+    let moved = moved_warning(&view.registry.moved_by_restore(backup, &users));
+    let warnings = default_group_warning(context, backup).into_iter().chain(moved).collect();
     let knows_overdue_entries = view.machine_version >= version::OVERDUE_ENTRIES;
     let response = BeginRestoreResponse {
         timeline_min,
@@ -72,6 +74,7 @@ pub(crate) async fn begin(
     let has_moves = view.machine_version >= version::NAMESPACE_MOVES;
     let held_defaults = if has_moves { backup.held_defaults.clone() } else { backup.withdrawn_defaults() };
     let plan = match backup.tenancies.is_empty() && held_defaults.is_empty() {
+        _ if has_moves && !users.is_empty() => command::encode(&(plan, &backup.tenancies, held_defaults, users)),
         true => command::encode(&plan),
         false => command::encode(&(plan, &backup.tenancies, held_defaults)),
     };
@@ -88,6 +91,15 @@ fn default_group_warning(context: &ClusterContext, backup: &ClusterRegistry) -> 
          their data: set `default-partition-group: {former}` in every file, or name that group in each request",
         context.name()
     ))
+}
+
+fn moved_warning(namespaces: &[&str]) -> Option<String> {
+    (!namespaces.is_empty()).then(|| {
+        format!(
+            "rules that are newer than the backup give the namespaces {namespaces:?} another default partition group, so their \
+             applications will not find their data: copy their maps after the restore"
+        )
+    })
 }
 
 async fn check_unused(context: &ClusterContext, registry: &ClusterRegistry) -> Result<(), Rejection> {
@@ -187,13 +199,15 @@ pub(crate) async fn stage(
 
 /// Puts the restored partitions into service, together with their rules. `plan` is from [`begin`].
 pub(crate) async fn finish(context: &ClusterContext, plan: &[u8]) -> Result<(), Rejection> {
-    let (generation, op) = match command::decode::<(RestorePlan, _, _)>("plan", plan) {
-        Ok((plan, tenancies, held)) => (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies, held)),
-        Err(_) => {
+    let (generation, op) =
+        if let Ok((plan, tenancies, held, users)) = command::decode::<(RestorePlan, _, _, _)>("plan", plan) {
+            (plan.generation, RestoreOp::FinishWithUsers(plan, tenancies, held, users))
+        } else if let Ok((plan, tenancies, held)) = command::decode::<(RestorePlan, _, _)>("plan", plan) {
+            (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies, held))
+        } else {
             let plan: RestorePlan = command::decode("plan", plan).map_err(|error| invalid("plan", error))?;
             (plan.generation, RestoreOp::Finish(plan))
-        }
-    };
+        };
 
     propose(context, op).await?;
     tracing::info!(generation, "restore finished");

@@ -281,7 +281,10 @@ impl Admin for Service {
                 .as_ref()
                 .map(|view| cluster::groups::awaited_restore(&self.context, view).is_some()),
             tenancies: records.as_ref().map(|view| tenancy::states(&view.registry)).unwrap_or_default(),
-            held_defaults: records.as_ref().map(|view| tenancy::held_defaults(&view.registry)).unwrap_or_default(),
+            held_defaults: records
+                .as_ref()
+                .map(|view| tenancy::held_defaults(&view.registry, view.machine_version))
+                .unwrap_or_default(),
             now_ms: self.context.env().clock.wall_ms(),
             leading_applications: u32::try_from(self.presences.leader_count()).unwrap_or(u32::MAX),
         }))

@@ -163,7 +163,9 @@ impl RegistryOp {
             Self::SetTenancy { .. }
             | Self::RegisterClient { .. }
             | Self::Restore(RestoreOp::FinishWithTenancies(..)) => version::TENANTS,
-            Self::ReserveGeneration | Self::MoveNamespace { .. } => version::NAMESPACE_MOVES,
+            Self::ReserveGeneration | Self::MoveNamespace { .. } | Self::Restore(RestoreOp::FinishWithUsers(..)) => {
+                version::NAMESPACE_MOVES
+            }
             Self::EvictPrimitives { .. } => version::UNUSED_NAMES,
             Self::Restore(RestoreOp::Begin(_) | RestoreOp::AddPrimitives { .. } | RestoreOp::Finish(_)) => {
                 version::TIMELINES

@@ -1,6 +1,6 @@
 //! The steps of a restore in the management group; docs/design/backups.md has the whole sequence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,13 @@ pub enum RestoreOp {
     /// [`RestoreOp::Finish`] for a backup with rules or quotas. Those that the cluster has already stay. The last
     /// field has the held defaults of namespaces.
     FinishWithTenancies(RestorePlan, BTreeMap<PartitionGroupName, Arc<Tenancy>>, BTreeMap<String, PartitionGroupName>),
+    /// [`RestoreOp::FinishWithTenancies`], and the namespaces that use the backup's default partition group.
+    FinishWithUsers(
+        RestorePlan,
+        BTreeMap<PartitionGroupName, Arc<Tenancy>>,
+        BTreeMap<String, PartitionGroupName>,
+        BTreeSet<String>,
+    ),
 }
 
 /// Where the partitions of a backup go.

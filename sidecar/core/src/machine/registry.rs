@@ -242,13 +242,15 @@ impl ClusterRegistry {
         if !force {
             self.check_empty(name)?;
         }
-        let keeps_default = version >= version::NAMESPACE_MOVES && self.has_tenants();
+        let has_moves = version >= version::NAMESPACE_MOVES;
+        let keeps_default = has_moves && (self.has_tenants() || self.partition_groups.len() > 1);
         self.replace_tenancy(name, None, version);
         if keeps_default {
-            // Without a record, a tenant's group would become the default once it is the only one.
+            // Without a record, another group would become the default once it is the only one.
             self.default_group = serving::group_of(self, Requester::Cluster).cloned();
         } else {
-            self.default_group.take_if(|default| default == name);
+            // The successor of the last group has nobody's names, and starts in a later generation.
+            self.default_group.take_if(|default| has_moves || default == name);
         }
         self.primitives.retain(|address, _| address.partition_group != *name);
         if let Some(group) = self.partition_groups.remove(name)

@@ -333,8 +333,8 @@ fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
         RegistryOp::Restore(RestoreOp::AddPrimitives { generation, primitives }) => {
             primitives.iter().map(|(address, _)| address).fold(hash.word(17).word(*generation), Fingerprint::address)
         }
-        RegistryOp::Restore(RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, ..)) => {
-            hash.word(18).word(plan.generation)
-        }
+        RegistryOp::Restore(
+            RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, ..) | RestoreOp::FinishWithUsers(plan, ..),
+        ) => hash.word(18).word(plan.generation),
     }
 }

@@ -48,6 +48,9 @@ impl Machine {
         if activates(version::CLIENT_FLEETS) {
             self.registry.separate_clients();
         }
+        if activates(version::NAMESPACE_MOVES) {
+            self.registry.note_held_users();
+        }
 
         self.version = to;
         Ok(Reply::Done)

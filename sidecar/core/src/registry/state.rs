@@ -53,8 +53,8 @@ pub struct ClusterRegistry {
     /// The identities of the client sidecars whose certificates have one.
     #[serde(skip)]
     pub client_identities: ClientIdentities,
-    /// The namespaces that have used the cluster's default, from machine version 13 on. Only the management group's
-    /// replicas know them.
+    /// The namespaces that have used the cluster's default and that no rule serves, from machine version 13 on. Only
+    /// the management group's replicas know them.
     #[serde(skip)]
     pub default_users: ChunkedMap<String, ()>,
 }

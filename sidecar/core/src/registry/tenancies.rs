@@ -8,6 +8,7 @@ use super::state::ClusterRegistry;
 use crate::ids::{MemberName, PartitionGroupName};
 use crate::serving::{self, DefaultRecords, Requester, Source};
 use crate::tenancy::{Access, ClientIdentity, ClientRule, Quota, Tenancy};
+use crate::version;
 
 impl DefaultRecords for ClusterRegistry {
     type Name = PartitionGroupName;
@@ -72,6 +73,15 @@ impl ClusterRegistry {
     pub fn is_withdrawn_default(&self, namespace: &str, held: &PartitionGroupName) -> bool {
         let has_rules = self.tenancies.get(held).is_some_and(|tenancy| tenancy.clients.is_some());
         has_rules && self.default_group.as_ref() != Some(held) && self.default_by_rule(namespace).is_none()
+    }
+
+    /// Iterates over the held defaults that another is meant to replace, by namespace. A dismissed tenant waits for none.
+    pub fn waiting_defaults(&self, version: u32) -> impl Iterator<Item = (&String, &PartitionGroupName)> {
+        self.held_defaults.iter().filter(move |(namespace, held)| {
+            let ends_with_sidecars = version < version::NAMESPACE_MOVES && !self.is_withdrawn_default(namespace, held);
+            (ends_with_sidecars || self.default_by_rule(namespace).is_some())
+                && self.next_default(namespace) != Some(*held)
+        })
     }
 
     /// Returns the held defaults that stay without any client sidecar below machine version 13, by namespace.

@@ -328,6 +328,22 @@ fn only_moves_change_a_namespaces_names_and_its_terms_and_tokens_always_rise() {
 }
 
 #[test]
+fn a_first_rule_on_an_existing_group_raises_its_terms_above_those_of_the_clusters_default() {
+    run(async {
+        let cluster = start_tenant_cluster(&[("shop", tenancy([]))]).await;
+        let member = grpc(&cluster, 0);
+        let former = member.join_stream("workers", JoinParams::default()).await.expect("join").leads().await;
+
+        set_tenancy(&cluster, "shop", &owned_by("team")).await;
+        let pod = grpc(&cluster, start_client(&cluster, "pod", "team", "web").await);
+        until_default(&pod, "shop").await;
+        until_written(&pod).await;
+        let term = pod.join_stream("workers", JoinParams::default()).await.expect("join").leads().await;
+        assert!(term > former, "{term} follows {former}");
+    });
+}
+
+#[test]
 fn a_pod_that_started_before_its_rule_and_could_use_nothing_follows_it() {
     run(async {
         let cluster = start_tenant_cluster(&[("shop", tenancy([]))]).await;

@@ -2,7 +2,6 @@
 
 use coterie_core::Rejection;
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::serving::DefaultRecords as _;
 use coterie_core::tenancy::{Access, ClientRule, Quota, Tenancy};
 use coterie_proto::admin;
 
@@ -41,13 +40,13 @@ pub(super) fn states(registry: &ClusterRegistry) -> Vec<admin::TenancyState> {
         .collect()
 }
 
-/// Returns the namespaces that keep a default which the rules do not give them.
-pub(super) fn held_defaults(registry: &ClusterRegistry) -> Vec<admin::HeldDefault> {
-    let held = registry.held_defaults.iter().map(|(namespace, group)| admin::HeldDefault {
+/// Returns the namespaces that wait for their next default.
+pub(super) fn held_defaults(registry: &ClusterRegistry, version: u32) -> Vec<admin::HeldDefault> {
+    let held = registry.waiting_defaults(version).map(|(namespace, group)| admin::HeldDefault {
         namespace: namespace.clone(),
         partition_group: group.0.clone(),
-        next_partition_group: registry.default_by_rule(namespace).cloned().unwrap_or_default().0,
+        next_partition_group: registry.next_default(namespace).cloned().unwrap_or_default().0,
         client_sidecars: u32::try_from(registry.client_identities.count_in(namespace)).unwrap_or(u32::MAX),
     });
-    held.filter(|held| held.partition_group != held.next_partition_group).collect()
+    held.collect()
 }

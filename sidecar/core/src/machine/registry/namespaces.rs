@@ -10,21 +10,64 @@
 //! | the held group is gone, and the group of a new rule is created | follows the rule |
 //! | it is moved, which takes that it has no sidecar | follows the rules |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{Outcome, Refusal, Reply};
 use crate::ids::{MemberName, PartitionGroupName};
-use crate::limits::{CLIENT_RULES_MAX, TENANCIES_MAX};
+use crate::limits::NAMESPACES_MAX;
 use crate::registry::ClusterRegistry;
 use crate::serving::{self, DefaultRecords as _, Requester};
 use crate::tenancy::{Access, ClientIdentity, Tenancy};
 use crate::version;
 
-/// As many namespaces are remembered as all rules together can name.
-pub(super) const NAMESPACES_MAX: usize = TENANCIES_MAX * CLIENT_RULES_MAX;
-
 impl ClusterRegistry {
+    /// Returns the namespaces that use the cluster's default in a backup of this machine version.
+    pub fn users_to_restore(&self, version: u32) -> BTreeSet<String> {
+        let mut registry = self.clone();
+        if version < version::NAMESPACE_MOVES {
+            registry.note_held_users();
+        }
+        registry.note_default_users(version::NAMESPACE_MOVES);
+        registry.default_users.keys().cloned().collect()
+    }
+
+    /// Returns the namespaces of a backup to which this cluster's newer rules give other names.
+    pub fn moved_by_restore(&self, backup: &Self, users: &BTreeSet<String>) -> Vec<&str> {
+        let is_moved = |namespace: &&str| {
+            let rule = self.default_by_rule(namespace);
+            (users.contains(*namespace) || backup.namespace_default(namespace).is_some())
+                && rule != backup.default_by_rule(namespace)
+                && rule != serving::group_of(backup, Requester::Client(namespace))
+        };
+        self.tenancies.values().flat_map(|tenancy| tenancy.default_namespaces()).filter(is_moved).collect()
+    }
+
+    /// Takes over the holds from below machine version 13, where one on the cluster's default is never a dismissal.
+    pub(in crate::machine) fn note_held_users(&mut self) {
+        for (namespace, held) in self.held_defaults.clone() {
+            if serving::group_of(self, Requester::Cluster) == Some(&held) {
+                self.remember_user(&namespace);
+            }
+        }
+        self.retain_holds(Self::awaits_move);
+    }
+
+    pub(super) fn remember_user(&mut self, namespace: &str) {
+        if !self.is_default_user(namespace) {
+            self.default_users.insert(namespace.to_owned(), ());
+        }
+    }
+
+    /// Forgets the users of the cluster's default that a rule serves. Losing that rule dismisses them like any tenant.
+    fn forget_served_users(&mut self) {
+        for namespace in self.tenancies.values().flat_map(|tenancy| tenancy.default_namespaces()) {
+            if !self.held_defaults.contains_key(namespace) {
+                self.default_users.remove(namespace);
+            }
+        }
+    }
+
     /// Remembers the namespaces whose running sidecars use the cluster's default, before that evidence changes.
     pub(in crate::machine) fn note_default_users(&mut self, version: u32) {
         if version >= version::NAMESPACE_MOVES {
@@ -44,7 +87,7 @@ impl ClusterRegistry {
         }
     }
 
-    /// Once the record is full, every namespace counts.
+    /// While the record is full, every namespace counts.
     fn is_default_user(&self, namespace: &str) -> bool {
         self.default_users.len() >= NAMESPACES_MAX || self.default_users.contains_key(namespace)
     }
@@ -79,11 +122,14 @@ impl ClusterRegistry {
         let present = self.tenancies.get(name).cloned();
         for namespace in present.as_deref().into_iter().chain(next).flat_map(Tenancy::default_namespaces) {
             let Some(group) = serving::group_of(self, Requester::Client(namespace)) else { continue };
-            let may_have_used = self.namespace_default(namespace).is_some()
-                || self.is_default_user(namespace)
+            let is_tenant = self.namespace_default(namespace).is_some();
+            let may_have_used = self.is_default_user(namespace)
                 || (self.can_use(group, None) && self.unidentified_client(namespace).is_some());
-            if may_have_used {
+            if is_tenant || may_have_used {
                 self.held_defaults.insert(namespace.to_owned(), group.clone());
+            }
+            if !is_tenant && may_have_used {
+                self.remember_user(namespace);
             }
         }
     }
@@ -99,6 +145,7 @@ impl ClusterRegistry {
         let mut held = std::mem::take(&mut self.held_defaults);
         held.retain(|namespace, group| keeps(self, namespace, group));
         self.held_defaults = held;
+        self.forget_served_users();
     }
 
     /// Returns whether a new tenant may have had terms in the cluster's default before its use was remembered.
@@ -106,6 +153,14 @@ impl ClusterRegistry {
         let is_open = |group| self.can_use(group, None) && self.primitive_count(group) > 0;
         self.tenancies.get(tenant).is_some_and(|tenancy| tenancy.default_namespaces().next().is_some())
             && serving::group_of(self, Requester::Cluster).is_some_and(is_open)
+    }
+
+    /// Returns whether a rule with `default` would take a namespace from the cluster's default to an existing group.
+    /// Its terms must rise first, because a namespace whose use is not remembered gets no hold.
+    pub fn would_leave_default(&self, namespace: &str, to: &PartitionGroupName) -> bool {
+        self.partition_groups.contains_key(to)
+            && self.namespace_default(namespace).is_none()
+            && serving::group_of(self, Requester::Cluster).is_some_and(|default| default != to)
     }
 
     /// Gives a new partition group the namespaces of its rules whose held group is gone. They leave nothing behind, and
@@ -164,7 +219,10 @@ impl ClusterRegistry {
             return Err(Rejection::new(ErrorCode::Overloaded, "the cluster changed during the move; retry"));
         }
 
-        self.held_defaults.remove(namespace);
+        if self.held_defaults.remove(namespace).is_some() {
+            self.remember_user(namespace);
+            self.forget_served_users();
+        }
         Ok(Reply::Done)
     }
 }

@@ -26,9 +26,18 @@ impl Machine {
             RestoreOp::AddPrimitives { generation, primitives } => {
                 self.registry.add_restored_primitives(*generation, primitives, self.revision)
             }
-            RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, ..) => {
+            RestoreOp::Finish(plan)
+            | RestoreOp::FinishWithTenancies(plan, ..)
+            | RestoreOp::FinishWithUsers(plan, ..) => {
                 self.registry.finish_restore(plan)?;
-                if let RestoreOp::FinishWithTenancies(_, tenancies, held_defaults) = op {
+                if let RestoreOp::FinishWithUsers(.., users) = op {
+                    for namespace in users {
+                        self.registry.remember_user(namespace);
+                    }
+                }
+                if let RestoreOp::FinishWithTenancies(_, tenancies, held_defaults)
+                | RestoreOp::FinishWithUsers(_, tenancies, held_defaults, _) = op
+                {
                     self.registry.restore_tenancies(tenancies, held_defaults, self.version);
                 }
                 if self.version >= version::UNUSED_NAMES {

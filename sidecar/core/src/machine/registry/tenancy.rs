@@ -17,11 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::check_not_reserved;
-use super::namespaces::NAMESPACES_MAX;
 use crate::code::limit_reached;
 use crate::command::{Outcome, Refusal, Reply};
 use crate::ids::{MemberName, PartitionGroupName};
-use crate::limits::TENANCIES_MAX;
+use crate::limits::{NAMESPACES_MAX, TENANCIES_MAX};
 use crate::registry::{ClusterRegistry, MemberRecord};
 use crate::serving::DefaultRecords as _;
 use crate::tenancy::{Access, ClientIdentity, Quota, Tenancy};

@@ -47,8 +47,10 @@ fn tenants() -> [Command; 5] {
 #[test]
 fn each_requester_is_served_by_the_first_row_that_applies() {
     use Requester::{Client, Cluster};
-    let (tenants, ambiguous) = (cluster(tenants()), cluster([delete("shared", true)]));
-    let single = cluster([delete("shared", true), delete("next", true)]);
+    let (tenants, mut ambiguous) = (cluster(tenants()), tenancy::cluster());
+    ambiguous.ok(delete("shared", true));
+    let single = cluster([delete("shared", true), delete("next", true), delete("shop", true), add("shop")]);
+    let deleted = cluster([delete("next", true), delete("shared", true)]);
     let without_default = cluster([give("shop", &["tenant"]), delete("shared", true), delete("next", true)]);
     let [written, generated] = [false, true].map(|is_generated| FileDefault { name: "file".into(), is_generated });
 
@@ -66,6 +68,7 @@ fn each_requester_is_served_by_the_first_row_that_applies() {
         (&without_default, Cluster, None, Some(("shared", Source::Cluster))),
         (&single, Cluster, Some(&generated), Some(("file", Source::File))),
         (&single, Client("other"), None, Some(("shop", Source::OnlyGroup))),
+        (&deleted, Client("other"), None, Some(("shared", Source::Cluster))),
         (&ambiguous, Cluster, None, None),
     ];
     for (row, (cluster, requester, file, expected)) in table.into_iter().enumerate() {
@@ -166,16 +169,73 @@ fn a_tenant_that_is_added_beside_a_used_open_default_starts_above_its_terms() {
 }
 
 #[test]
-fn neither_a_restore_nor_copied_volumes_move_a_namespace() {
-    let former = cluster(tenants()).machine;
+fn a_former_user_of_the_clusters_default_is_dismissed_like_any_tenant() {
+    for (history, own) in [
+        (vec![give("shared", &["team"])], "shared"),
+        (vec![give("shop", &["team"]), move_to("shop")], "shop"),
+        (vec![give("new", &["team"]), delete("shared", true), add("new")], "new"),
+    ] {
+        let removal = [set_default(own), delete(own, true), set_default("next")];
+        let cluster = cluster([start("pod", "team"), stop("pod")].into_iter().chain(history).chain(removal));
+        assert_eq!(group_of(cluster.machine.registry(), Requester::Client("team")), Some(&own.into()));
+    }
+}
+
+#[test]
+fn an_undone_rule_leaves_no_hold_on_a_user_of_the_clusters_default() {
+    let (rule, unidentified) = (give("shop", &["team"]), register(member("old.team", MemberKind::Ephemeral, 0, 0, 7)));
+    for history in [[start("pod", "team"), rule.clone(), UPGRADE], [UPGRADE, unidentified, rule]] {
+        let before = history.into_iter().map(|command| (command, "shared"));
+        assert_defaults(before.chain([(give("shop", &[]), "shared"), (set_default("next"), "next")]));
+    }
+}
+
+#[test]
+fn neither_a_dismissed_nor_a_removed_tenant_is_reported_as_waiting() {
+    let machine = cluster(tenants()).machine;
+    let waiting: Vec<_> = machine.registry().waiting_defaults(machine.version()).map(|it| it.0.as_str()).collect();
+    assert_eq!(waiting, ["waiting"]);
+}
+
+fn restore_into(restored: &mut Partition, former: &Machine) {
     let backup = former.registry();
-    let mut restored = cluster([give("shop", &["tenant", "waiting"])]);
     let begun = restored.ok(registry(RegistryOp::Restore(RestoreOp::Begin(Timeline(1)))));
     let Reply::Count(generation) = begun else { panic!("{begun:?}") };
     let (groups, default_group) = (backup.partition_groups.values().cloned().collect(), backup.default_group.clone());
     let plan = RestorePlan { generation, groups, runs: BTreeMap::new(), default_group };
-    let finish = RestoreOp::FinishWithTenancies(plan, backup.tenancies.clone(), backup.held_defaults.clone());
+    let users = backup.users_to_restore(former.version());
+    let finish = RestoreOp::FinishWithUsers(plan, backup.tenancies.clone(), backup.held_defaults.clone(), users);
     restored.ok(registry(RegistryOp::Restore(finish)));
+}
+
+#[test]
+fn a_restore_remembers_the_users_of_the_clusters_default_unless_a_newer_rule_serves_them() {
+    for (mut former, of_idle) in [(tenancy::cluster(), "shop"), (cluster([]), "shared")] {
+        for name in ["idle", "running", "held", "newer"] {
+            former.ok(start(name, name));
+        }
+        former.ok(stop("idle"));
+        former.ok(give("shop", &["held"]));
+
+        let (mut restored, backup) = (cluster([give("next", &["newer", "unseen"])]), former.machine.registry());
+        let users = backup.users_to_restore(former.machine.version());
+        assert_eq!(restored.machine.registry().moved_by_restore(backup, &users), ["newer"]);
+        restore_into(&mut restored, &former.machine);
+        restored.ok(give("shop", &["idle", "running"]));
+        restored.ok(set_default("later"));
+
+        for (name, group) in [("idle", of_idle), ("running", "shared"), ("held", "later"), ("newer", "next")] {
+            assert_eq!(group_of(restored.machine.registry(), Requester::Client(name)), Some(&group.into()), "{name}");
+        }
+    }
+}
+
+#[test]
+fn neither_a_restore_nor_copied_volumes_move_a_namespace() {
+    let former = cluster(tenants()).machine;
+    let backup = former.registry();
+    let mut restored = cluster([give("shop", &["tenant", "waiting"])]);
+    restore_into(&mut restored, &former);
 
     for machine in [restored.machine, former.clone().into_continued(Timeline(1)).unwrap()] {
         for client in ["tenant", "waiting", "dismissed", "removed", "other"].map(Requester::Client) {
