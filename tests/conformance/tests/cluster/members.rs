@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use coterie_cli::admin::hosted_partitions;
 use coterie_cli::local::{LocalCluster, Plan};
-use coterie_conformance::harness::{add_members, grpc, prepare_cluster, start, start_spreading_cluster};
+use coterie_conformance::harness::{
+    SESSION_TIMEOUT_MS, add_members, grpc, prepare_cluster, start, start_spreading_cluster,
+};
 use coterie_conformance::wire::{Conditions, JoinParams};
 use coterie_conformance::{Wire, eventually, run};
 use coterie_core::config::builder::{Group, Member, Profile};
@@ -372,14 +374,25 @@ fn a_move_to_a_member_that_has_died_is_cancelled_and_the_partition_moves_elsewhe
             settles_on("member-1").await;
             grpc(&cluster, 0).in_partition_group("data").create("kept", None).await.expect("create");
 
-            // A paused member counts as reachable for a moment, in which the move begins.
+            // A paused member counts as reachable for a moment. If the move misses it, the partition goes there and back.
             let fourth = add_members(&cluster, &["member-4"]).await[0];
-            cluster.pause(fourth).expect("pause");
-            place_on("member-4").await;
-            eventually("the move begins", || async {
-                is_logged("replica move recorded").then_some(()).ok_or(String::new())
-            })
-            .await;
+            let moves =
+                || (0..3).map(|index| cluster.logs(index).matches("replica move recorded").count()).sum::<usize>();
+            loop {
+                let before = moves();
+                cluster.pause(fourth).expect("pause");
+                place_on("member-4").await;
+                let begins =
+                    eventually("the move begins", || async { (moves() > before).then_some(()).ok_or(String::new()) });
+                if tokio::time::timeout(Duration::from_millis(2 * SESSION_TIMEOUT_MS), begins).await.is_ok() {
+                    break;
+                }
+
+                cluster.resume(fourth).expect("resume");
+                settles_on("member-4").await;
+                place_on("member-1").await;
+                settles_on("member-1").await;
+            }
 
             place_on("member-2").await;
             while !is_logged("replica move cancelled") {
