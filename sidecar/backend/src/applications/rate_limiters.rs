@@ -20,16 +20,18 @@ use coterie_env::{Env, OpaqueArc};
 use coterie_proto::peer;
 use coterie_proto::peer::take_permits_response::Result as PeerResult;
 use coterie_replication::{Partition, ProposeError};
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 
-use crate::base::limits::{BACKOFF_MS_MAX, PERMIT_WAITERS_MAX};
+use crate::base::limits::BACKOFF_MS_MAX;
 use crate::base::partitions::Partitions;
 use crate::base::rejections::invalid;
 use crate::routing::router::Router;
 use crate::transport::client::{Peers, rejection_of, to_wire};
 
+mod capacity;
 mod queue;
 
+use capacity::WaiterCapacity;
 use queue::{AdditionOptions, Grant, Ticket, WaiterQueue};
 
 /// The rate limiters that this sidecar's applications wait for, and those whose partitions it leads. Cheap to clone.
@@ -44,7 +46,7 @@ struct Inner {
     /// Each has a task that serves it, and only that task removes it.
     queues: Mutex<BTreeMap<LimiterAddress, ServedQueue>>,
     arrivals: AtomicU64,
-    capacity: Semaphore,
+    capacity: WaiterCapacity,
 }
 
 struct ServedQueue {
@@ -156,7 +158,7 @@ impl Window {
 impl RateLimiters {
     /// Creates an instance without waiters.
     pub fn new(env: &Env, router: Router, peers: Peers, partitions: Partitions) -> Self {
-        let (queues, arrivals, capacity) = (Mutex::default(), AtomicU64::default(), Semaphore::new(PERMIT_WAITERS_MAX));
+        let (queues, arrivals, capacity) = (Mutex::default(), AtomicU64::default(), WaiterCapacity::default());
         Self(OpaqueArc::new(Inner { env: env.clone(), router, peers, partitions, queues, arrivals, capacity }))
     }
 
@@ -223,10 +225,7 @@ impl RateLimiters {
         if !local.is_leading() {
             return Err(not_leader(&local));
         }
-        let _capacity = self.0.capacity.try_acquire().map_err(|_| {
-            let message = format!("{PERMIT_WAITERS_MAX} calls wait for permits, which is the limit; retry later");
-            Rejection::new(ErrorCode::Overloaded, message)
-        })?;
+        let _capacity = self.0.capacity.reserve(&address.partition.group)?;
 
         let arrived_ms = i128::from(self.0.env.clock.monotonic_ms()) - i128::from(waited_ms);
         let ticket = (arrived_ms, self.0.arrivals.fetch_add(1, Ordering::Relaxed));

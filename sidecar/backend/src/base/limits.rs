@@ -269,7 +269,7 @@ pub const START_REPORT_DELAY_MS: u64 = 100;
 pub const HEARTBEAT_WRITE_MS_MAX: u64 = 1_500;
 /// How long a heartbeat waits for its writes: a quarter of the shortest hold time.
 pub const HEARTBEAT_WAIT_MS_MAX: u64 = 250;
-/// The waiters of all rate limiters whose partitions this member leads.
+/// The waiters of the rate limiters of one partition group, in the partitions that this member leads.
 pub const PERMIT_WAITERS_MAX: usize = 65_536;
 /// How long the end of a consumer waits for the ends of others. A dying application ends all its consumers at once, and
 /// the tasks of one must not go to the next.
