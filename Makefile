@@ -39,7 +39,7 @@ TOOLS := bench e2e example-worker fuzz manual pods processes proto proto-generat
 QUICK_TEST := COTERIE_THREADS=1 COTERIE_TEST_SIDECARS=clients $(TEST) $(TOOLS:%=--exclude coterie-%)
 # The test binaries of `make test`, of `make test-snippets`, and of `make test-programs` and `make test-failures`.
 # tests/tidy checks that none is missing.
-QUICK_TESTS := core fresh reference rules store wires
+QUICK_TESTS := core fresh memory reference rules store wires
 SNIPPET_TESTS := go java mixed python typescript
 PROGRAM_TESTS := api_reference cluster command_line conventions generated http_recording idle_sessions in_process pages partition preemption sdk stream transfers
 # The runs of the conformance suite: protocol and sidecars.

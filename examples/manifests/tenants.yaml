@@ -20,7 +20,7 @@ spec:
     - {namespace: production, default: true}
     - {namespace: production, serviceAccounts: [on-call], access: Administer}
     - {namespace: staging, serviceAccounts: [dashboard], access: Read}
-  quota: {memory: 64Mi, names: 10000, clientSidecars: 500}
+  quota: {memory: 48Mi, names: 10000, clientSidecars: 500}
 ---
 apiVersion: coterie.dev/v1alpha1
 kind: PartitionGroup

@@ -24,6 +24,10 @@ use crate::tenancy::{Access, Quota};
 /// The memory of an empty map, or of an empty group with its last term.
 const UNUSED_NAME_BYTES: u64 = 1_000;
 
+/// How many times its quota a full group may take of a member's budget: the quota, the three quarters of
+/// [`Admission::admit`], and the quarter of [`Retention`].
+pub const PEAK_PER_QUOTA: u64 = 2;
+
 /// The memory that counts against a quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChargedMemory {
@@ -74,8 +78,16 @@ impl Allowance {
         let anonymous = if can_use(None) { registry.clients.len().saturating_sub(identified) } else { 0 };
         let admitted: usize = identities().filter(|(it, _)| can_use(Some(*it))).map(|(_, count)| count).sum();
 
-        let sidecars = (registry.members.len() + anonymous + admitted) as u64;
+        let members = registry.members.values().filter(|member| !member.is_retired).count();
+        let sidecars = (members + anonymous + admitted) as u64;
         Self { bytes: QUOTA_ALLOWANCE_BYTES_MAX.min(sidecars * QUOTA_ALLOWANCE_PER_SIDECAR_BYTES) }
+    }
+
+    /// Adds as much of an earlier allowance as a partition still uses, because outcomes outlast their sidecars.
+    #[must_use]
+    pub fn after(self, earlier: Self, footprint: Footprint) -> Self {
+        let needed_bytes = self.bytes.saturating_add(Self { bytes: 0 }.excess_bytes(footprint));
+        self.max(Self { bytes: needed_bytes.min(earlier.bytes).min(QUOTA_ALLOWANCE_BYTES_MAX) })
     }
 
     /// Returns the bookkeeping of a partition that counts against the quota.
@@ -129,8 +141,8 @@ impl Admission {
 
     /// Decides on a command, and returns what it adds.
     ///
-    /// Data stops at the quota, and the last write may end a quarter above it. Coordination and consumers can always take a
-    /// quarter each. So a full map stops no election, even if it is far above a quota that was lowered.
+    /// Data stops at the quota, and the last write may end a quarter above it. Coordination can always take a quarter, and
+    /// consumers and fences an eighth each. So a full map stops no election, even if it is far above a quota that was lowered.
     ///
     /// # Errors
     /// The command must not be proposed.
@@ -139,7 +151,7 @@ impl Admission {
         let added = match growth {
             Growth::None => ChargedMemory::default(),
             Growth::Coordination(bytes) => ChargedMemory { bytes: bytes as u64, coordination_bytes: bytes as u64 },
-            Growth::Data(bytes) | Growth::Consumer(bytes) | Growth::Incidental(bytes) => {
+            Growth::Data(bytes) | Growth::Consumer(bytes) | Growth::Fence(bytes) | Growth::Incidental(bytes) => {
                 ChargedMemory { bytes: bytes as u64, coordination_bytes: 0 }
             }
         };
@@ -147,11 +159,13 @@ impl Admission {
         let (is_full, quarter) = (self.used.bytes >= self.quota_bytes, self.quota_bytes / 4);
         let fits = |after: ChargedMemory| {
             let is_within_margin = after.bytes.saturating_sub(self.quota_bytes) <= quarter;
+            let fits_eighth = |held_bytes: u64| held_bytes + after.bytes - self.used.bytes <= quarter / 2;
             match growth {
                 Growth::None => true,
                 Growth::Data(_) => !is_full && is_within_margin,
                 Growth::Coordination(_) => (!is_full && is_within_margin) || after.coordination_bytes <= quarter,
-                Growth::Consumer(_) => is_within_margin || machine.consumers_bytes() + added.bytes <= quarter,
+                Growth::Consumer(_) => is_within_margin || fits_eighth(machine.consumers_bytes()),
+                Growth::Fence(_) => is_within_margin || fits_eighth(machine.fences_bytes()),
                 Growth::Incidental(_) => is_within_margin,
             }
         };

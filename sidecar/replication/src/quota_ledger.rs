@@ -12,6 +12,7 @@ pub(crate) struct QuotaLedger(Arc<Mutex<Balance>>);
 struct Balance {
     in_flight: ChargedMemory,
     applied_bytes: u64,
+    has_reserved: bool,
 }
 
 /// What some commands in flight add. It is dropped once they are applied or lost.
@@ -26,9 +27,14 @@ impl QuotaLedger {
         self.balance().in_flight
     }
 
+    pub(crate) fn has_reserved(&self) -> bool {
+        self.balance().has_reserved
+    }
+
     pub(crate) fn reserve(&self, added: ChargedMemory) -> QuotaReservation {
         let mut balance = self.balance();
         balance.in_flight = balance.in_flight + added;
+        balance.has_reserved = true;
         QuotaReservation { ledger: self.clone(), added }
     }
 
@@ -52,5 +58,24 @@ impl Drop for QuotaReservation {
         let mut balance = self.ledger.balance();
         balance.in_flight = balance.in_flight - self.added;
         balance.applied_bytes += self.added.bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reservation_is_in_flight_until_it_is_dropped_and_then_asks_for_one_measurement() {
+        let (ledger, added) = (QuotaLedger::default(), ChargedMemory { bytes: 100, coordination_bytes: 40 });
+        assert!(!ledger.has_reserved());
+        let (first, second) = (ledger.reserve(added), ledger.reserve(added));
+        assert_eq!(ledger.in_flight(), added + added);
+
+        drop(first);
+        assert_eq!((ledger.in_flight(), ledger.has_grown_by(200)), (added, false));
+        drop(second);
+        assert_eq!([ledger.has_grown_by(200), ledger.has_grown_by(200)], [true, false]);
+        assert!(ledger.has_reserved());
     }
 }

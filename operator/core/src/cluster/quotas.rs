@@ -2,6 +2,7 @@
 
 use coterie_core::capacity::MemoryUsage;
 use coterie_core::limits::PRIMITIVES_MAX;
+use coterie_core::quota::PEAK_PER_QUOTA;
 use coterie_core::tenancy::Quota;
 use coterie_crds::reason::Reason;
 
@@ -33,16 +34,16 @@ fn memory(cluster: &ValidatedCluster, quotas: &[(&Group, Quota)]) -> Option<Warn
     let limit_bytes = quantity::bytes(&cluster.sidecar.resources["limits"]["memory"]).filter(|bytes| *bytes > 0);
     let budget = MemoryUsage { limit_bytes, ..MemoryUsage::default() }.budget_bytes()?;
 
-    // All of a group's data may be in one partition. Its locks and memberships may add half of the quota.
+    // All of a group's data may be in one partition.
     let peak = |pod: String| {
         let hosted = quotas.iter().filter(|(group, _)| hosts(&pod, group));
         let sum = hosted.filter_map(|(_, quota)| quota.memory_bytes).fold(0, u64::saturating_add);
-        sum.saturating_add(sum / 2)
+        sum.saturating_mul(PEAK_PER_QUOTA)
     };
     let peak = cluster.data_pods().map(|index| peak(cluster.pod(index))).max().filter(|peak| *peak > budget)?;
 
     let message = format!(
-        "the partition groups of a member may take {} MiB, which is 1.5 times their memory quotas, and its budget is {} MiB: lower the quotas, or raise spec.sidecar.resources.limits.memory",
+        "the partition groups of a member may take {} MiB, which is {PEAK_PER_QUOTA} times their memory quotas, and its budget is {} MiB: lower the quotas, or raise spec.sidecar.resources.limits.memory",
         peak.div_ceil(MIB),
         budget / MIB
     );

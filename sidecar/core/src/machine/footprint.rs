@@ -19,7 +19,7 @@ pub(crate) use growth::Growth;
 /// lengths in a snapshot. Users size their quotas by the former, so it must never rise.
 #[derive(Clone, Copy)]
 pub(super) struct Overhead {
-    memory_bytes: usize,
+    pub(super) memory_bytes: usize,
     snapshot_bytes: usize,
 }
 

@@ -111,7 +111,9 @@ impl ClusterRegistry {
     /// good.
     pub fn is_active(&self, member: &MemberRecord) -> bool {
         let hosts = |partition: &PartitionRecord| {
-            partition.is_placed_on(&member.name) || partition.leaving_members(&self.members).contains(&&member.name)
+            // Finding those that leave visits every member, so most retired ones are ruled out first.
+            partition.is_placed_on(&member.name)
+                || (partition.is_in_sync(member) && partition.leaving_members(&self.members).contains(&&member.name))
         };
         !member.is_retired || self.partitions().any(|(_, _, partition)| hosts(partition))
     }

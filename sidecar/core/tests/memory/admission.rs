@@ -4,10 +4,10 @@ use coterie_core::command::*;
 use coterie_core::limits::{QUOTA_ALLOWANCE_PER_SIDECAR_BYTES, RESULTS_PER_CLIENT_MAX};
 use coterie_core::machine::Breakdown;
 use coterie_core::quota::{Admission, Allowance, QuotaRefusal};
-use coterie_core::{ErrorCode, MapName};
+use coterie_core::{ErrorCode, MapName, version};
 
-use crate::restore;
-use crate::tenant::{QUOTA_BYTES, Tenant, send};
+use crate::tenant::{ALLOWANCE, QUOTA_BYTES, Tenant, send};
+use crate::{kinds, restore};
 
 fn put(t: &mut Tenant, key: &str, bytes: u64) -> Envelope {
     let op = MapOp::Put { key: key.into(), value: vec![0; bytes as usize].into(), condition: Condition::Always };
@@ -99,4 +99,69 @@ fn a_map_that_is_dropped_with_a_fence_frees_its_name_and_keeps_former_holders_ou
     let mut breakdown = Breakdown::default();
     breakdown.add(&t.machine);
     assert!(t.measure().used.describe(&breakdown, 0, 0).contains("in the fences of"));
+}
+
+fn far_above_quota(mut t: Tenant) -> Tenant {
+    let blob = put(&mut t, "k", 2 * QUOTA_BYTES);
+    t.apply(&blob).expect("put");
+    t.with_quota()
+}
+
+#[test]
+fn every_copy_of_a_task_counts_while_a_member_may_be_of_an_earlier_release() {
+    const VALUE_BYTES: u64 = 100_000;
+    let mut t = Tenant::at_version(version::SHARED_VALUES - 1, 0, 16);
+    (0..20).for_each(|_| assert!(send!(t.group(t.join(0)))));
+    let task = Submission { to: Addressee::Everyone, value: vec![7; VALUE_BYTES as usize].into(), ..t.submission() };
+    assert!(t.queue(QueueOp::Submit(task)));
+    assert_eq!(t.measure().used.bytes / VALUE_BYTES, 20);
+
+    assert!(t.send(Command::RaiseVersion(version::SHARED_VALUES)));
+    assert_eq!(t.measure().used.bytes / VALUE_BYTES, 1);
+}
+
+#[test]
+fn new_fences_have_a_reserve_and_one_that_deletes_an_entry_needs_none() {
+    let mut t = far_above_quota(Tenant::new(0, 16));
+    let delete = MapOp::Delete { key: "k".into(), condition: Condition::Always };
+    for op in [MapOp::RecordFence, MapOp::Drop, delete.clone()] {
+        assert!(send!(t.send(t.rename().fenced(1, op))));
+    }
+
+    let admitted = (0..100).filter(|_| send!(t.send(t.rename().fenced(1, MapOp::RecordFence)))).count();
+    assert!(admitted < 10, "{admitted}");
+    t.name = "blobs".to_owned();
+    assert!(t.send(t.fenced(1, delete)));
+}
+
+#[test]
+fn a_full_tenant_acks_a_task_for_everyone_with_a_reply_that_fits_its_copy() {
+    let mut t = Tenant::new(0, 16);
+    (0..20).for_each(|_| assert!(send!(t.group(t.join(0)))));
+    let task = Submission {
+        to: Addressee::Everyone,
+        awaits: AwaitMode::Reply,
+        value: vec![7; 1_000].into(),
+        ..t.submission()
+    };
+    assert!(kinds::deliver(&mut t, 0, task));
+
+    let mut t = far_above_quota(t);
+    assert_eq!([1_000, 300].map(|bytes| t.settle(Settlement::Done(Some(vec![7; bytes].into())))), [false, true]);
+}
+
+#[test]
+fn loaded_outcomes_keep_an_allowance_until_they_go_and_new_ones_do_not_raise_it() {
+    let mut t = Tenant::new(0, 16);
+    t.clients = u64::MAX;
+    let [empty, loaded, grown] = [0, 500, 500].map(|requests| {
+        assert!((0..requests).all(|_| t.map(MapOp::Drop)));
+        t.machine.footprint()
+    });
+    assert!(ALLOWANCE.excess_bytes(loaded) > QUOTA_BYTES);
+
+    let at_start = ALLOWANCE.after(Allowance::UNLIMITED, loaded);
+    assert_eq!(at_start.excess_bytes(loaded), 0);
+    assert_eq!(ALLOWANCE.after(at_start, grown), at_start);
+    assert!(ALLOWANCE.after(at_start, empty).bytes < ALLOWANCE.bytes + crate::BASE_BYTES);
 }

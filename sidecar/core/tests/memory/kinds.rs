@@ -1,6 +1,7 @@
 //! Floods that each make one kind of state.
 
 use coterie_core::command::*;
+use coterie_core::limits::FENCES_OF_MAP_MAX;
 
 use crate::tenant::{Tenant, send};
 
@@ -108,6 +109,48 @@ pub(crate) const KINDS: &[Kind] = &[
         send!(t.schedule(ScheduleOp::Set(t.spec())))
     }),
 ];
+
+/// Floods of commands that store no entry or task. Without a quota, each exceeds the overshoot.
+pub(crate) const FLOODS: &[Kind] = &[
+    ("fenced reads", 12_000, |t, step| as_new_owner(t, step, MapOp::RecordFence)),
+    ("fenced deletes that fail", 12_000, |t, step| {
+        as_new_owner(t, step, MapOp::Delete { key: "k".into(), condition: Condition::Absent })
+    }),
+    ("fenced transactions that fail", 12_000, |t, step| {
+        let transaction = Transaction::single("k".into(), Condition::Absent, EntryChange::Delete);
+        as_new_owner(t, step, MapOp::Transact(Box::new(transaction)))
+    }),
+    ("outcomes of one-time clients", 1_500, |t, _| {
+        t.clients = u64::MAX;
+        t.map(MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::Always })
+    }),
+    ("outcomes of transactions", 600, |t, _| {
+        t.clients = 20;
+        send!(t.map(t.transaction(64, &EntryChange::Delete)))
+    }),
+    ("outcomes of rejections", 5_000, |t, _| {
+        t.clients = 50;
+        t.rename().group(GroupOp::Delete)
+    }),
+    ("outcomes of joins", 1_500, |t, _| {
+        t.clients = 51;
+        send!(t.group(t.join(2))) && t.group(GroupOp::Leave(t.member))
+    }),
+    ("outcomes of schedules", 3_000, |t, _| {
+        t.clients = 50;
+        send!(t.schedule(ScheduleOp::Set(t.spec())))
+    }),
+];
+
+/// Sends an operation with the fence of a shard that its map has not seen. The first steps put the key `k` in each map.
+fn as_new_owner(t: &mut Tenant, step: usize, op: MapOp) -> bool {
+    const MAPS: usize = 100;
+    let (map, group) = (format!("rows-{}", step % MAPS), format!("workers-{}", step / MAPS % FENCES_OF_MAP_MAX));
+    let fence =
+        Fence { source: FenceSource::of_shard("shop".into(), &group.as_str().into(), (step / MAPS) as u32), token: 1 };
+    let put = MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::Always };
+    t.send(Command::FencedMap { name: map.as_str().into(), fence, op: if step < MAPS { put } else { op } })
+}
 
 fn consume(t: &mut Tenant) -> bool {
     let member = Some(t.member).filter(|member| member.0 > 0);

@@ -12,9 +12,10 @@ use std::collections::BTreeSet;
 use coterie_core::command::LockOp;
 use coterie_core::machine::Machine;
 use coterie_core::machine::snapshot::Restorer;
+use coterie_core::quota::PEAK_PER_QUOTA;
 
 use commands::CASES;
-use kinds::KINDS;
+use kinds::{FLOODS, KINDS, Kind};
 use tenant::{ALLOWANCE, QUOTA_BYTES, Tenant};
 
 /// The first nodes and chunks of a partition's own collections.
@@ -115,26 +116,42 @@ fn any_mixture_of_commands_is_charged_what_it_allocates() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// The bounds are those of docs/operations/quotas.md.
-#[test]
-fn a_full_tenant_stays_within_its_overshoot() {
-    const DATA_BYTES_MAX: u64 = QUOTA_BYTES * 7 / 4;
+/// Describes a machine that exceeds the bounds of docs/operations/quotas.md.
+fn beyond_overshoot(machine: Machine) -> Option<String> {
+    const RETAINED_BYTES_MAX: u64 = QUOTA_BYTES / 4;
+    const DATA_BYTES_MAX: u64 = QUOTA_BYTES * PEAK_PER_QUOTA - RETAINED_BYTES_MAX;
     const OUTCOMES_BYTES_MAX: u64 = QUOTA_BYTES + 2 * ALLOWANCE.bytes;
 
+    let footprint = machine.footprint();
+    let allocated = allocated_bytes(machine).saturating_sub(footprint.retained_bytes);
+    let is_beyond = footprint.data_bytes() > DATA_BYTES_MAX || allocated > DATA_BYTES_MAX * 3 / 2 + OUTCOMES_BYTES_MAX;
+    is_beyond.then(|| format!("{allocated} bytes are allocated for {footprint:?}"))
+}
+
+fn flood(mut tenant: Tenant, (_, steps, send): &Kind) -> Tenant {
+    (0..*steps).for_each(|step| _ = send(&mut tenant, step));
+    tenant
+}
+
+#[test]
+fn each_flood_exceeds_the_overshoot_without_a_quota() {
+    let is_harmless = |kind: &&Kind| beyond_overshoot(flood(Tenant::new(0, TEXT_BYTES[0]), kind).machine).is_none();
+    let harmless: Vec<_> = FLOODS.iter().filter(is_harmless).map(|(name, ..)| name).collect();
+    assert!(harmless.is_empty(), "{harmless:?}");
+}
+
+#[test]
+fn a_full_tenant_stays_within_its_overshoot() {
     let mut wrong = Vec::new();
     let mut check = |what: &str, mut tenant: Tenant| {
         tenant.trim();
-        let footprint = tenant.machine.footprint();
-        let allocated = allocated_bytes(tenant.machine).saturating_sub(footprint.retained_bytes);
-        if footprint.data_bytes() > DATA_BYTES_MAX || allocated > DATA_BYTES_MAX * 3 / 2 + OUTCOMES_BYTES_MAX {
-            wrong.push(format!("{what}: {allocated} bytes are allocated for {footprint:?}"));
-        }
+        wrong.extend(beyond_overshoot(tenant.machine).map(|problem| format!("{what}: {problem}")));
     };
 
-    for (kind, steps, send) in KINDS {
-        let mut tenant = Tenant::new(0, TEXT_BYTES[0]).with_quota();
-        (0..*steps).for_each(|step| _ = send(&mut tenant, step));
-        check(kind, tenant);
+    // The floods replace the kinds that are too small here. Sessions are bounded by the sidecars, not by memory.
+    let is_small = |name: &str| name.starts_with("outcomes") || ["fences of shards", "sessions"].contains(&name);
+    for kind in KINDS.iter().filter(|(name, ..)| !is_small(name)).chain(FLOODS) {
+        check(kind.0, flood(Tenant::new(0, TEXT_BYTES[0]).with_quota(), kind));
     }
     for seed in 0..SEEDS {
         let mut tenant = Tenant::new(seed, TEXT_BYTES[seed as usize % 2]).with_quota();

@@ -41,6 +41,10 @@ pub(crate) struct Tenant {
 
 impl Tenant {
     pub(crate) fn new(seed: u64, text_bytes: usize) -> Self {
+        Self::at_version(MACHINE_VERSION, seed, text_bytes)
+    }
+
+    pub(crate) fn at_version(version: u32, seed: u64, text_bytes: usize) -> Self {
         let mut tenant = Self {
             machine: Machine::new(0),
             admission: None,
@@ -58,7 +62,7 @@ impl Tenant {
             attempt: 0,
             shard: (0, Token(0)),
         };
-        tenant.send(Command::RaiseVersion(MACHINE_VERSION));
+        tenant.send(Command::RaiseVersion(version));
         tenant.open_session();
         tenant.rename().group(GroupOp::Create { config: None });
         tenant

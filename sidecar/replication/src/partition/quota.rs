@@ -16,14 +16,19 @@ use crate::replica::Replica;
 /// the commands, and a small command can add much.
 const MEASUREMENTS_PER_QUOTA: u64 = 16;
 
+/// The quota is set once a second. For so many times, or until this process admits a command, all bookkeeping counts as
+/// loaded: it comes from a snapshot or the log, and its sidecars may be gone.
+const LOADING_ROUNDS: u32 = 30;
+
 /// The memory quota that the replicas of one partition group share in this process.
 pub struct MemoryQuota {
     /// The quota.
     pub bytes: u64,
     /// The last reported usage of the partitions without a local replica.
     pub remote: ChargedMemory,
-    /// The highest allowance so far, because outcomes outlast the sidecars that have caused them.
+    /// The allowance of the current sidecars, and what is still in use of an earlier one.
     pub allowance: Allowance,
+    round: u32,
     ledger: QuotaLedger,
     replicas: Vec<Weak<Replica>>,
     /// Finding what takes the space visits every primitive, so rejections share one text until the quota is set again.
@@ -35,12 +40,18 @@ impl MemoryQuota {
     /// Sets or removes the quota of all local replicas of a partition group.
     pub fn set(partitions: &[Partition], bytes: Option<u64>, allowance: Allowance, remote: ChargedMemory) {
         let before = partitions.iter().find_map(Partition::memory_quota);
-        let allowance = before.as_ref().map_or(allowance, |before| before.allowance.max(allowance));
-        let ledger = before.map(|before| before.ledger.clone()).unwrap_or_default();
+        let ledger = before.as_ref().map(|before| before.ledger.clone()).unwrap_or_default();
+        let round = before.as_ref().map_or(0, |before| before.round.saturating_add(1));
+
+        let is_loading = round < LOADING_ROUNDS && !ledger.has_reserved();
+        let earlier = before.filter(|_| !is_loading).map_or(Allowance::UNLIMITED, |before| before.allowance);
+        let needed = partitions.iter().map(|partition| allowance.after(earlier, partition.inner.replica.meter.last()));
+        let allowance = needed.max().unwrap_or(allowance);
 
         let replicas = partitions.iter().map(|partition| Arc::downgrade(&partition.inner.replica)).collect();
-        let quota = bytes
-            .map(|bytes| Arc::new(Self { bytes, remote, allowance, ledger, replicas, holdings: Default::default() }));
+        let quota = bytes.map(|bytes| {
+            Arc::new(Self { bytes, remote, allowance, round, ledger, replicas, holdings: Default::default() })
+        });
         partitions.iter().for_each(|partition| partition.quota_slot().clone_from(&quota));
     }
 

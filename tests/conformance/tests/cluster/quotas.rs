@@ -293,3 +293,26 @@ fn a_client_sidecar_beyond_the_quota_waits_with_the_reason_until_another_stops()
         eventually("the waiting sidecar serves", write).await;
     });
 }
+
+#[test]
+fn a_holder_reads_and_deletes_in_its_empty_map_although_the_names_are_used_up() {
+    const NAMES: u32 = 4;
+    run(async {
+        let quota = Quota { names: Some(NAMES), ..Quota::default() };
+        let tenants = Tenants::start(Group::raft(member_names()).partitions(1), quota).await;
+        let shop = &tenants.shop;
+        let join = async |number: u32| shop.join(&format!("job-{number}"), JoinParams::lease(LEASE_MS)).await;
+        let fence = || Some(v1::Fence { group: "job-0".into(), token: 1, ..Default::default() });
+        let read =
+            |map: &str| v1::GetFencedRequest { map: map.into(), key: "k".into(), fence: fence(), ..Default::default() };
+        join(0).await.expect("join");
+        shop.get_fenced(read("rows")).await.expect("read");
+        for number in 1..NAMES {
+            eventually("the empty map makes room", || async { join(number).await.map_err(|it| it.to_string()) }).await;
+        }
+
+        shop.get_fenced(read("rows")).await.expect("read");
+        shop.remove(v1::DeleteEntryRequest { fence: fence(), ..delete("rows", "k") }).await.expect("delete");
+        assert_eq!(shop.get_fenced(read("other")).await.expect_err("a new name").code, "limit_reached");
+    });
+}

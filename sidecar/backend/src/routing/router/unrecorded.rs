@@ -28,6 +28,23 @@ impl Router {
         }
     }
 
+    /// Records a map for a command that stores a fence and no entry. A map that exists needs no room among the names.
+    /// A new one does: without a record it could be created in another partition, which lacks the fence.
+    pub async fn record_for_fence(
+        &self,
+        location: PrimitiveLocation,
+        deadline: Deadline,
+    ) -> Result<PrimitiveLocation, Rejection> {
+        let refusal = match self.record(location.clone(), deadline).await {
+            Err(rejection) if rejection.code == ErrorCode::LimitReached => rejection,
+            recorded => return recorded,
+        };
+
+        let location = self.confirm_location(location, deadline).await?;
+        let usage = Box::pin(self.read_usage(&location.partition, vec![location.primitive.clone()], deadline)).await?;
+        if usage == [NameUsage::Absent] { Err(refusal) } else { Ok(location) }
+    }
+
     /// Records a primitive that exists in its default partition.
     pub(crate) async fn record_in_place(
         &self,

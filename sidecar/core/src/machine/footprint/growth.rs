@@ -24,7 +24,9 @@ pub(crate) enum Growth {
     Coordination(usize),
     /// A consumer of a queue that exists.
     Consumer(usize),
-    /// What the work on existing data leaves behind: a reply, a fence, a lifetime, an empty queue or a reserved lock.
+    /// The token of a new source, from a command that neither stores nor deletes an entry.
+    Fence(usize),
+    /// What the work on existing data leaves behind: a reply, a lifetime, an empty queue or a reserved lock.
     Incidental(usize),
 }
 
@@ -38,17 +40,12 @@ impl Machine {
     pub(crate) fn growth(&self, command: &Command) -> Growth {
         match command {
             Command::Map { name, op } => self.map_growth(name, op),
-            Command::FencedMap { name, fence, op } => {
-                let deletes = || {
-                    self.frees_space(command) && self.maps.all().get(name).is_some_and(|it| !it.entries().is_empty())
-                };
-                match self.map_growth(name, op) {
-                    Growth::None if self.maps.lacks_fence(name, &fence.source) && !deletes() => {
-                        Growth::Incidental(RECORD_BYTES)
-                    }
-                    growth => growth,
+            Command::FencedMap { name, fence, op } => match self.map_growth(name, op) {
+                Growth::None if self.maps.lacks_fence(name, &fence.source) && !self.maps.deletes_entry(name, op) => {
+                    Growth::Fence(RECORD_BYTES + if self.maps.all().contains_key(name) { 0 } else { COLLECTION_BYTES })
                 }
-            }
+                growth => growth,
+            },
             Command::Group { name, op } => self.group_growth(name, op),
             Command::Queue { id, op } => self.queue_growth(id, op),
             Command::Lock { name, op } => match op {
@@ -87,6 +84,12 @@ impl Machine {
     /// Returns the most that the consumers of all queues count. Visits each queue.
     pub(crate) fn consumers_bytes(&self) -> u64 {
         self.queues.all().values().map(|queue| (queue.consumers.len() * RECORD_BYTES) as u64).sum()
+    }
+
+    /// Returns what the fences count if each keeps a map of its own.
+    pub(crate) fn fences_bytes(&self) -> u64 {
+        let (sources, shards) = self.maps.fence_counts();
+        (sources * (RECORD_BYTES + COLLECTION_BYTES) + shards * Overhead::SHARD.memory_bytes) as u64
     }
 
     fn map_growth(&self, name: &MapName, op: &MapOp) -> Growth {

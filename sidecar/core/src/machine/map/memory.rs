@@ -1,11 +1,12 @@
 //! The memory that maps take.
 
 use super::lifetimes::EntryAddress;
-use super::{Map, Maps, ShardTokens};
-use crate::command::FenceSource;
-use crate::heap;
+use super::transactions::check_expectation;
+use super::{Map, Maps, ShardTokens, check_condition};
+use crate::command::{EntryChange, FenceSource, MapOp};
 use crate::ids::{GroupName, MapName};
 use crate::machine::footprint::{Footprint, Overhead};
+use crate::{heap, validate};
 
 /// The entries from which the size of one map is estimated.
 const SAMPLED_ENTRIES: usize = 1_000;
@@ -14,6 +15,30 @@ impl Maps {
     pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
         total.add(Overhead::ENTRY, 0, self.bytes, 0);
         self.by_name.values().for_each(|map| map.measure_records(total));
+    }
+
+    /// Returns the number of tokens of groups and locks, and that of shards.
+    pub(in crate::machine) fn fence_counts(&self) -> (usize, usize) {
+        (self.fences, self.shard_fences)
+    }
+
+    /// Returns whether an operation only deletes, and would remove an entry.
+    pub(in crate::machine) fn deletes_entry(&self, name: &MapName, op: &MapOp) -> bool {
+        let Some(Map { entries, .. }) = self.by_name.get(name) else { return false };
+        let entry = |key: &str| entries.get(key);
+        match op {
+            MapOp::Put { .. } | MapOp::RecordFence => false,
+            MapOp::Drop => !entries.is_empty(),
+            MapOp::Delete { key, condition } => {
+                entry(key).is_some() && check_condition(*condition, key, entry(key)).is_ok()
+            }
+            MapOp::Transact(it) => {
+                validate::transaction(it).is_ok()
+                    && it.conditions.iter().all(|(key, expected)| check_expectation(expected, key, entry(key)).is_ok())
+                    && it.changes.iter().all(|(_, change)| *change == EntryChange::Delete)
+                    && it.changes.iter().any(|(key, _)| entry(key).is_some())
+            }
+        }
     }
 
     /// Returns whether a map would have to record a further token for this source.

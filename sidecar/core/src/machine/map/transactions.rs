@@ -131,7 +131,11 @@ fn bytes(key: &str, entry: &Option<Entry>) -> usize {
     entry.as_ref().map_or(0, |entry| entry.bytes(key))
 }
 
-fn check_expectation(expectation: &Expectation, key: &str, current: Option<&Entry>) -> Result<(), Rejection> {
+pub(super) fn check_expectation(
+    expectation: &Expectation,
+    key: &str,
+    current: Option<&Entry>,
+) -> Result<(), Rejection> {
     let problem = match (expectation, current) {
         (Expectation::Revision(condition), _) => return check_condition(*condition, key, current),
         (Expectation::Present, Some(_)) => return Ok(()),

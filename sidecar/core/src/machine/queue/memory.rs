@@ -2,7 +2,7 @@
 
 use super::{Broadcast, Consumer, Queue};
 use crate::command::MemberResult;
-use crate::ids::{ConsumerId, MemberId, QueueId};
+use crate::ids::{ConsumerId, MemberId, QueueId, TaskId};
 use crate::machine::footprint::{Footprint, Overhead};
 use crate::{heap, version};
 
@@ -21,11 +21,9 @@ impl Queue {
         let indexes_bytes = consumers * (CONSUMER_INDEXES_BYTES + name_bytes);
         total.add(Overhead::RECORD, consumers, 0, heap::tree::<(ConsumerId, Consumer)>(consumers) + indexes_bytes);
 
-        let values_bytes = self.bytes - self.shared_bytes;
+        // A member of an earlier release counts every copy of a value.
+        let values_bytes = self.bytes - if machine_version >= version::SHARED_VALUES { self.shared_bytes } else { 0 };
         total.add(Overhead::RECORD, self.tasks.len() + self.reserved, values_bytes, self.tasks_heap_bytes());
-        if machine_version < version::SHARED_VALUES {
-            total.snapshot_bytes += self.shared_bytes as u64;
-        }
 
         let notes_bytes = self.due_times.heap_bytes() + self.last_errors.heap_bytes();
         total.add(Overhead::ENTRY, self.due_times.len() + self.last_errors.len(), 0, notes_bytes);
@@ -35,6 +33,13 @@ impl Queue {
         let [read, unread_small, protected] = self.results.sizes;
         total.add(Overhead::NONE, 0, protected, self.results.heap_bytes());
         total.add_retained(Overhead::NONE, 0, read + unread_small, 0);
+    }
+
+    /// Returns the reply that can take a task's place. A copy of a broadcast task frees its record and a part of the value.
+    pub(super) fn room_for_reply(&self, task: TaskId, value_bytes: usize) -> usize {
+        let broadcast = self.broadcasts.get(&task.original()).filter(|_| task.is_copy());
+        let copies = broadcast.map_or(1, |it| it.open + it.results.len());
+        value_bytes.min(Overhead::RECORD.memory_bytes + value_bytes / copies)
     }
 
     fn tasks_heap_bytes(&self) -> usize {

@@ -147,8 +147,7 @@ impl Queues {
             QueueOp::Purge(DeadLetterSelection::All) => !queue.dead.is_empty(),
             QueueOp::Purge(DeadLetterSelection::One(task)) => queue.dead.contains_key(task),
             QueueOp::Settle { task: task_id, attempt: _, settlement } => queue.tasks.get(task_id).is_some_and(|task| {
-                // The copies of a broadcast task share their value, so one of them does not free it.
-                let freed = if task_id.is_copy() { 0 } else { task.value.len() };
+                let freed = queue.room_for_reply(*task_id, task.value.len());
                 let is_larger = |bytes: usize| bytes > freed.max(SMALL_REPLY_BYTES_MAX);
                 let grows = task.awaits != AwaitMode::Nothing
                     && matches!(settlement, Settlement::Done(Some(reply)) if is_larger(reply.len()));

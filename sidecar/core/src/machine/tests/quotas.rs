@@ -1,9 +1,9 @@
 //! What counts against a quota, what it rejects, and what is trimmed.
 
-use super::registry::{first_use, member, of_one_replica, record_primitive};
+use super::registry::{first_use, member, of_one_replica, record_primitive, register};
 use super::*;
 use crate::command::{AwaitMode, Fence, FenceSource, QueueOp, Settlement, Submission, TaskStatus};
-use crate::limits::NAMES_PER_TRIM;
+use crate::limits::{MEMBER_RECORDS_MAX, NAMES_PER_TRIM, QUOTA_ALLOWANCE_PER_SIDECAR_BYTES};
 use crate::quota::{Admission, Allowance, ChargedMemory};
 use crate::registry::{MemberKind, ReplicationOptions};
 use crate::tenancy::{Access, ClientIdentity, ClientRule, Quota, Tenancy};
@@ -60,7 +60,7 @@ fn a_full_map_stops_data_and_only_a_flood_of_claims_stops_claims() {
     let fenced = |name: &str, op| Command::FencedMap { name: name.into(), fence: fence.clone(), op };
     assert!(admits(&partition, fenced("m", MapOp::Drop)));
     for op in [MapOp::Drop, MapOp::Delete { key: "k".into(), condition: Condition::Always }] {
-        assert!(!admits(&partition, fenced("missing", op)), "it would create a map for its token");
+        assert!(admits(&partition, fenced("missing", op)), "fences have a reserve of their own");
     }
 
     partition.ok(delete("m", "k", Condition::Always));
@@ -174,4 +174,33 @@ fn maps_that_fill_the_quota_of_names_leave_a_quarter_for_groups() {
     };
     assert_eq!(["a", "b", "c", "d"].map(|name| fits("map", name)), [true, true, true, false]);
     assert_eq!(["workers", "more"].map(|name| fits("group", name)), [true, false]);
+}
+
+#[test]
+fn the_allowance_counts_the_sidecars_that_can_write_and_no_retired_member() {
+    let mut management = management();
+    let sidecars =
+        |it: &Partition| Allowance::of(it.machine.registry(), &"data".into()).bytes / QUOTA_ALLOWANCE_PER_SIDECAR_BYTES;
+    let before = sidecars(&management);
+    management.ok(register(member("spare", MemberKind::Persistent, 77, 1, 77)));
+    management.ok(register(member("pod", MemberKind::Ephemeral, 0, 0, 78)));
+    assert_eq!(sidecars(&management), before + 2);
+
+    management.ok(registry(RegistryOp::Retire { member: "spare".into(), is_retired: true }));
+    assert_eq!(sidecars(&management), before + 1);
+    management.ok(set_tenancy("data", Some(Vec::new()), Quota::default()));
+    assert_eq!(sidecars(&management), 2, "the members `a` and `b`");
+}
+
+#[test]
+fn the_records_of_retired_members_are_bounded_and_their_names_stay_usable() {
+    let mut management = management();
+    let record = |number: usize| member(&format!("m-{number}"), MemberKind::Persistent, 100 + number as u64, 1, 99);
+    let members = &mut management.machine.registry.members;
+    for retired in (members.len() + 1..MEMBER_RECORDS_MAX).map(record) {
+        members.insert(retired.name.clone(), MemberRecord { is_retired: true, ..retired });
+    }
+
+    let outcomes = [0, 1, MEMBER_RECORDS_MAX - 1].map(|it| management.unwitnessed(None, register(record(it))));
+    assert_eq!(outcomes.map(|it| it.err().map(|it| it.code)), [None, Some(ErrorCode::LimitReached), None]);
 }

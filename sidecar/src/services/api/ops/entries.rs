@@ -129,7 +129,7 @@ impl Ops {
 
             let _reading = self.backend().presences.begin_fenced_read();
             self.resolve_fence(&mut fence, caller.deadline).await?;
-            let location = router.record(location, caller.deadline).await?;
+            let location = router.record_for_fence(location, caller.deadline).await?;
             let command = check_fence(&location, map_command(&location, fence, MapOp::RecordFence))?;
             router.write(caller.request, &location.partition, command, caller.deadline).await?;
 
@@ -152,6 +152,9 @@ impl Ops {
             self.resolve_fence(request.fence_mut(), caller.deadline).await?;
             let (creates_map, command) = (request.creates_map(), request.into_command(&location)?);
             let location = match creates_map {
+                true if matches!(command, Command::FencedMap { op: MapOp::Delete { .. }, .. }) => {
+                    router.record_for_fence(location, caller.deadline).await?
+                }
                 true => router.record(location, caller.deadline).await?,
                 false => router.confirm_location(location, caller.deadline).await?,
             };

@@ -78,7 +78,7 @@ impl Ops {
             let is_forgotten = request.fence.is_none();
             let router = &self.backend().router;
             let location = match is_recorded_by_map(request.fence.as_ref()) {
-                true => router.record(location, caller.deadline).await?,
+                true => router.record_for_fence(location, caller.deadline).await?,
                 false => router.confirm_location(location, caller.deadline).await?,
             };
             let command = check_fence(&location, map_command(&location, request.fence, MapOp::Drop))?;

@@ -103,7 +103,8 @@ impl Ops {
         self.require_version(feature, version::TRANSACTIONS)?;
         self.resolve_fence(&mut fence, deadline).await?;
         let location = match transaction.writes() || is_recorded_by_map(fence.as_ref()) {
-            true => backend.router.record(location, deadline).await?,
+            true if transaction.writes() => backend.router.record(location, deadline).await?,
+            true => backend.router.record_for_fence(location, deadline).await?,
             false => backend.router.confirm_location(location, deadline).await?,
         };
         loop {
