@@ -9,12 +9,6 @@
 //!
 //! `tests/memory` compares the sum with what the allocator has handed out.
 
-mod estimate;
-mod growth;
-
-pub use estimate::Breakdown;
-pub(crate) use growth::Growth;
-
 /// The size of one record without its names and values: the most that counts as data in memory, and its numbers and
 /// lengths in a snapshot. Users size their quotas by the former, so it must never rise.
 #[derive(Clone, Copy)]

@@ -63,8 +63,10 @@ mod context;
 mod dedup;
 mod election;
 mod footprint;
+mod footprint_estimate;
 mod group;
 pub mod group_leadership;
+mod growth;
 pub mod lock;
 mod map;
 mod ownership;
@@ -86,9 +88,10 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use footprint::Growth;
-pub use footprint::{Breakdown, Footprint};
+pub use footprint::Footprint;
+pub use footprint_estimate::Breakdown;
 pub use group::PendingRelease;
+pub(crate) use growth::Growth;
 pub use ownership::{ClaimRef, Ownership};
 pub use schedules::ScheduleId;
 pub use sessions::SessionView;

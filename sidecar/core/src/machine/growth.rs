@@ -1,6 +1,6 @@
 //! Predicts the data that a command adds, without applying it.
 
-use super::Overhead;
+use super::footprint::Overhead;
 use crate::command::{
     Addressee, Command, EntryChange, GroupOp, LockOp, MapOp, QueueOp, ScheduleOp, Settlement, ShardOp, Submission,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use super::{Footprint, Overhead};
+use super::footprint::{Footprint, Overhead};
 use crate::command::ShardView;
 use crate::heap;
 use crate::ids::{GroupName, LockName, MemberId, Revision, SessionId};
