@@ -27,7 +27,7 @@ watchNamespace: ""
 injection:
   # Whether pods with the label `coterie.dev/inject: CLUSTER` get a client sidecar. This needs a cluster-wide
   # MutatingWebhookConfiguration and ValidatingAdmissionPolicy, and an API server that can reach port 9443 of the operator's pods.
-  # Its second webhook lets a drain evict members whose application is not ready.
+  # Further webhooks let a drain evict members whose application is not ready, and repair copies of client pods.
   enabled: true
 
 crds:
