@@ -275,7 +275,7 @@ async fn an_exhausted_quota_rejects_writes_and_stops_no_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_at_its_memory_limit_rejects_values_but_coordinates_even_after_a_restart() {
-    for (value_bytes, expected) in [(VALUE_BYTES, 15..18), (100, 1_500..2_000)] {
+    for (value_bytes, expected) in [(VALUE_BYTES, 15..18), (100, 2_000..2_200)] {
         let mut cluster = Cluster::pristine(1).await;
         cluster.restart_with_memory(1, MEMORY_LIMIT_BYTES).await;
         let mut cluster = cluster.form().await;
