@@ -4,7 +4,7 @@
 //!   ReserveGeneration ─► RaiseTerms in each partition of the new group ─► MoveNamespace
 //! ```
 //!
-//! Only the last step changes who is served where, so a move that fails can be repeated.
+//! The namespace keeps its partition group until the last step, so the caller can repeat a move that fails.
 
 use std::time::Duration;
 
