@@ -7,26 +7,27 @@ use coterie_core::*;
 use crate::tenant::Tenant;
 
 /// The name of a kind of command, and a function that sends one and returns whether it has succeeded.
-pub(crate) type Case = (&'static str, fn(&mut Tenant) -> bool);
+pub(crate) type Case<Sender> = (&'static str, fn(&mut Sender) -> bool);
 
 /// Lists the cases of enums. The patterns of each form an exhaustive match, with those of the variants whose operations
 /// are listed apart.
 macro_rules! cases {
-    ($tenant:ident; $($method:ident($type:ty $(, apart $apart:pat)?) { $($pattern:pat => $op:expr,)* })*) => {
+    ($tenant:ident: $sender:ty; $($method:ident($type:ty $(, apart $apart:pat)?) { $($pattern:pat => $op:expr,)* })*) => {
         $(const _: fn(&$type) = |op| match op { $($apart => (),)? $($pattern => (),)* };)*
 
-        pub(crate) const CASES: &[Case] = &[$($((stringify!($pattern), |$tenant| {
+        pub(crate) const CASES: &[$crate::commands::Case<$sender>] = &[$($((stringify!($pattern), |$tenant| {
             let op = $op;
             assert!(matches!(op, $pattern));
             $tenant.$method(op)
         }),)*)*];
     };
 }
+pub(crate) use cases;
 
 const CONFIG: GroupConfig = GroupConfig { release_timeout_ms: 1_000, max_members: 5_000 };
 
-cases! { t;
-    // Only the management group applies commands of the registry, which has quotas of its own.
+cases! { t: Tenant;
+    // The commands of the management group have their cases in `registry.rs`.
     send(Command, apart Command::Group { .. } | Command::Map { .. } | Command::Lock { .. } | Command::Queue { .. }
         | Command::Schedule { .. } | Command::Registry(_)) {
         Command::OpenSession { .. } => Command::OpenSession { member: "pod".into(), incarnation: t.now_ms(), ttl_ms: 5_000 },

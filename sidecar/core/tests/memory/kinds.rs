@@ -124,9 +124,9 @@ pub(crate) const FLOODS: &[Kind] = &[
         t.clients = u64::MAX;
         t.map(MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::Always })
     }),
-    ("outcomes of transactions", 600, |t, _| {
-        t.clients = 20;
-        send!(t.map(t.transaction(64, &EntryChange::Delete)))
+    ("outcomes of transactions", 10_000, |t, _| {
+        t.clients = 100;
+        send!(t.map(t.transaction(8, &EntryChange::Delete)))
     }),
     ("outcomes of rejections", 5_000, |t, _| {
         t.clients = 50;

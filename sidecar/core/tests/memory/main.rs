@@ -5,6 +5,7 @@
 mod admission;
 mod commands;
 mod kinds;
+mod registry;
 mod tenant;
 
 use std::collections::BTreeSet;
