@@ -31,6 +31,7 @@ use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
+use self::packed::PackedOutcome;
 use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
@@ -43,6 +44,7 @@ use crate::limits::{
 use crate::{validate, version};
 
 mod memory;
+mod packed;
 mod refresh;
 
 /// The most clients whose old results are dropped in one sweep. A sweep runs for each new client and every
@@ -71,7 +73,7 @@ pub(super) struct Client {
 pub(super) struct StoredOutcome {
     /// The fingerprint of the request.
     fingerprint: u64,
-    outcome: Outcome,
+    outcome: PackedOutcome,
 }
 
 /// Results in request order. IDs rise with the client's clock, so a new one belongs at or near the end. There are few
@@ -232,9 +234,12 @@ impl Dedup {
         self.clients.len() + self.results
     }
 
-    /// Returns the stored reply to a request.
+    /// Returns the stored reply to a request, unless it is packed.
     pub(super) fn reply_to(&self, request: RequestId) -> Option<&Reply> {
-        self.clients.get(&request.client)?.results.get(request.request)?.outcome.as_ref().ok()
+        match &self.clients.get(&request.client)?.results.get(request.request)?.outcome {
+            PackedOutcome::Plain(outcome) => outcome.as_ref().ok(),
+            PackedOutcome::Transaction(_) => None,
+        }
     }
 
     /// Decides whether a request with this fingerprint is new.
@@ -254,7 +259,7 @@ impl Dedup {
         let client = self.clients.get(&request.client);
         if let Some(stored) = client.and_then(|client| client.results.get(request.request)) {
             return Verdict::Applied(if stored.fingerprint == fingerprint {
-                stored.outcome.clone()
+                stored.outcome.unpack().into_owned()
             } else {
                 Err(validate::invalid("request_id", "belongs to another request; mint one for each request"))
             });
@@ -295,7 +300,7 @@ impl Dedup {
         };
         let client = Arc::make_mut(client);
         let before = client.results.0.len();
-        let stored = StoredOutcome { fingerprint, outcome: stored_form(outcome, context.version) };
+        let stored = StoredOutcome { fingerprint, outcome: stored_form(outcome, context.version).into() };
         self.results_bytes = self.results_bytes + stored.heap_bytes() - client.results.slots_bytes();
         client.results.insert(request.request, stored);
         while client.results.0.len() > RESULTS_PER_CLIENT_MAX {

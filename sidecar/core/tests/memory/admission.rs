@@ -77,12 +77,15 @@ fn outcomes_stop_data_before_any_is_forgotten_and_never_stop_a_deletion() {
 
 #[test]
 fn the_outcomes_of_a_busy_sidecar_fit_its_allowance() {
-    let mut t = Tenant::new(0, 16);
-    t.clients = 128;
     let increment = EntryChange::Add { by: 1, min: 0, max: i64::MAX, ttl_ms: 0 };
-    let op = MapOp::Transact(Box::new(Transaction::single("hits".into(), Condition::Always, increment)));
-    assert!((0..t.clients as usize * RESULTS_PER_CLIENT_MAX).all(|_| t.map(op.clone())));
-    assert_eq!(Allowance { bytes: QUOTA_ALLOWANCE_PER_SIDECAR_BYTES }.excess_bytes(t.machine.footprint()), 0);
+    let put = EntryChange::Put { value: "v".into(), ttl_ms: 0, is_ephemeral: false };
+    for (changes, change) in [(1, increment), (16, put)] {
+        let mut t = Tenant::new(0, 16);
+        t.clients = 128;
+        let op = t.transaction(changes, &change);
+        assert!((0..t.clients as usize * RESULTS_PER_CLIENT_MAX).all(|_| t.map(op.clone())));
+        assert_eq!(Allowance { bytes: QUOTA_ALLOWANCE_PER_SIDECAR_BYTES }.excess_bytes(t.machine.footprint()), 0);
+    }
 }
 
 #[test]

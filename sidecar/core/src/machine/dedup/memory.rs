@@ -1,6 +1,6 @@
 //! The memory that remembered outcomes take.
 
-use super::{Client, Dedup, Results, StoredOutcome};
+use super::{Client, Dedup, PackedOutcome, Results, StoredOutcome};
 use crate::command::{Command, GroupView, MemberView, Refusal, Reply};
 use crate::ids::RequestId;
 use crate::machine::Machine;
@@ -53,7 +53,11 @@ impl Results {
 impl StoredOutcome {
     /// Returns what the outcome points to.
     pub(super) fn heap_bytes(&self) -> usize {
-        match &self.outcome {
+        let outcome = match &self.outcome {
+            PackedOutcome::Plain(outcome) => outcome,
+            PackedOutcome::Transaction(encoded) => return encoded.len() + heap::BLOCK_BYTES,
+        };
+        match outcome {
             Err(rejection) | Ok(Reply::SettledTooLate(rejection)) => heap::text(&rejection.message),
             Ok(Reply::Joined(joined)) => view_bytes(&joined.1),
             Ok(Reply::Group(view)) => view_bytes(view),
