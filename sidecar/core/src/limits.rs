@@ -273,6 +273,8 @@ pub const EVENTS_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const WATCHER_QUEUE_MAX: usize = 1_024;
 /// The size of the events that may wait for one slow watcher. Exceeded: it gets `resync`.
 pub const WATCHER_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The size of the events that only the slow watchers of a partition keep. Exceeded: the slowest get `resync`.
+pub const WATCHER_QUEUES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 // ## Quotas
 

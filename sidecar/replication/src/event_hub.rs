@@ -18,6 +18,7 @@ use bytes::Bytes;
 use coterie_core::command::{Event, PrimitiveView, WatchScope};
 use coterie_core::limits::{
     AGED_EVENTS_KEPT, EVENTS_BYTES_MAX, EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX,
+    WATCHER_QUEUES_BYTES_MAX,
 };
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, PartitionId, Primitive, Revision};
@@ -102,6 +103,10 @@ pub(crate) struct EventHub {
     bytes_max: usize,
     /// Every event of the partition after this one is in the ring.
     floor: EventId,
+    /// The memory of the events that have left the ring since `swept` while a watcher still held them.
+    pinned_bytes: usize,
+    /// The floor at the last call of [`EventHub::resync_stalled`].
+    swept: EventId,
     removals: Removals,
     /// The newest event at the last call of [`EventHub::drop_aged`].
     aged: EventId,
@@ -200,6 +205,11 @@ impl Queue {
         self.wake.notify_one();
     }
 
+    fn holds_event_up_to(&self, id: EventId) -> bool {
+        // Only the first item can be a view.
+        self.lock().items.iter().take(2).any(|item| matches!(item, WatchItem::Event(event) if event.id <= id))
+    }
+
     fn mark_lost(&self) {
         let mut inner = self.lock();
         inner.items.clear();
@@ -278,8 +288,20 @@ impl EventHub {
         while let Some(oldest) = self.ring.front().filter(|oldest| is_surplus(self, oldest.id)) {
             self.bytes -= oldest.retained_bytes;
             self.floor = oldest.id;
+            self.pinned_bytes += if Arc::strong_count(oldest) > 1 { oldest.retained_bytes } else { 0 };
             self.ring.pop_front();
         }
+
+        if self.pinned_bytes > WATCHER_QUEUES_BYTES_MAX / 2 {
+            self.resync_stalled();
+        }
+    }
+
+    /// Empties the queues that still hold an event that had left the ring at the previous call.
+    fn resync_stalled(&mut self) {
+        let queues = self.watchers.values().flat_map(Audience::queues);
+        queues.filter(|queue| queue.holds_event_up_to(self.swept)).for_each(|queue| queue.mark_lost());
+        (self.pinned_bytes, self.swept) = (0, self.floor);
     }
 
     /// Makes all watchers resync, because the state jumped to `revision` without events. Call it under the state's
@@ -289,6 +311,7 @@ impl EventHub {
         self.aged = EventId::default();
         self.bytes = 0;
         self.floor = floor_at(revision);
+        (self.pinned_bytes, self.swept) = (0, EventId::default());
         self.removals = Removals::after(self.floor);
         self.watchers.values_mut().for_each(Audience::reset);
     }
@@ -399,10 +422,28 @@ fn floor_at(revision: Option<Revision>) -> EventId {
 
 #[cfg(test)]
 mod tests {
-    use coterie_core::GroupName;
-    use coterie_core::command::{EventKind, GroupEvent};
+    use coterie_core::command::{EventKind, GroupEvent, MapEvent};
+    use coterie_core::{GroupName, MapName};
 
     use super::*;
+
+    #[test]
+    fn stalled_watchers_of_many_maps_share_one_bound() {
+        const EVENT_BYTES: usize = WATCHER_QUEUE_BYTES_MAX / 4;
+        let (mut hub, key) = (EventHub::new(None), Arc::<str>::from("k".repeat(EVENT_BYTES)));
+        let stall = |revision| {
+            let primitive = Primitive::from(&MapName::from(format!("map-{revision}").as_str()));
+            let (_, queue) = hub.register(&primitive, &WatchScope::Whole, None, &Machine::new(0));
+            let id = EventId { revision: Revision(revision), ..EventId::default() };
+            hub.publish(vec![Event { id, primitive, kind: EventKind::Map(MapEvent::Deleted { key: key.clone() }) }]);
+            queue
+        };
+        let queues: Vec<_> = (1..=200).map(stall).collect();
+
+        let kept = queues.iter().filter(|queue| !matches!(queue.pop(), WatchQueueItem::Lost)).count();
+        assert!(2 * kept * EVENT_BYTES <= EVENTS_BYTES_MAX + WATCHER_QUEUES_BYTES_MAX, "{kept} events are kept");
+        assert!(matches!(queues[199].pop(), WatchQueueItem::Item(WatchItem::Event(_))));
+    }
 
     #[test]
     fn a_quiet_partition_keeps_only_its_newest_events_and_older_watches_resync() {
