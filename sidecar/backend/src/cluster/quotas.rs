@@ -2,6 +2,7 @@
 //! the usage of their other partitions, trims what they retain, and reports their usage.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use coterie_core::command::{Command, Envelope, RegistryOp};
@@ -35,6 +36,8 @@ pub(super) fn apply(context: &ClusterContext) {
 /// Keeps the usage of remote partitions current. One whose leader does not respond counts as it last did.
 pub(super) async fn follow_usage(context: ClusterContext) {
     let mut remote = BTreeMap::<PartitionId, ChargedMemory>::new();
+    // An allowance tests every identity against the group's rules, so it is kept until the registry changes.
+    let (mut allowances, mut allowances_view) = (BTreeMap::new(), Weak::new());
     loop {
         let wanted = remote_partitions(&context, &*wait_for_memory_quota(&context).await);
         let leader = |id| context.cluster_view().leader(id).map(|leader| leader.member);
@@ -48,10 +51,14 @@ pub(super) async fn follow_usage(context: ClusterContext) {
         remote.retain(|id, _| wanted.contains(id) && context.partitions().get(id).is_none());
 
         if let Ok(view) = context.cluster_view().view() {
+            if allowances_view.as_ptr() != Arc::as_ptr(&view) {
+                (allowances, allowances_view) = (BTreeMap::new(), Arc::downgrade(&view));
+            }
             for (group, replicas) in hosted_groups(&context) {
                 let others = remote.iter().filter(|(id, _)| id.group == group).map(|(_, used)| *used).sum();
-                let allowance = Allowance::of(&view.registry, &group);
-                MemoryQuota::set(&replicas, view.registry.quota(&group).memory_bytes, allowance, others);
+                let bytes = view.registry.quota(&group).memory_bytes;
+                let allowance = allowances.entry(group).or_insert_with_key(|it| Allowance::of(&view.registry, it));
+                MemoryQuota::set(&replicas, bytes, *allowance, others);
             }
         }
         context.ticker().next_multiple(INTERVAL).await;
@@ -151,7 +158,7 @@ pub(super) fn usage_of_group(context: &ClusterContext, replica: &Partition) -> V
     [memory, names, clients].into_iter().flatten().collect()
 }
 
-async fn wait_for_memory_quota(context: &ClusterContext) -> std::sync::Arc<RegistryView> {
+async fn wait_for_memory_quota(context: &ClusterContext) -> Arc<RegistryView> {
     let has_one = |view: &RegistryView| view.registry.tenancies.values().any(|it| it.quota.memory_bytes.is_some());
     context.cluster_view().wait_for(has_one).await
 }

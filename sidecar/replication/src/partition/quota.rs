@@ -16,8 +16,8 @@ use crate::replica::Replica;
 /// the commands, and a small command can add much.
 const MEASUREMENTS_PER_QUOTA: u64 = 16;
 
-/// The quota is set once a second. For so many times, or until this process admits a command, all bookkeeping counts as
-/// loaded: it comes from a snapshot or the log, and its sidecars may be gone.
+/// The quota is set once a second. For so many times after the replicas have caught up, or until this process admits a
+/// command, all bookkeeping counts as loaded: it comes from a snapshot or the log, and its sidecars may be gone.
 const LOADING_ROUNDS: u32 = 30;
 
 /// The memory quota that the replicas of one partition group share in this process.
@@ -41,7 +41,8 @@ impl MemoryQuota {
     pub fn set(partitions: &[Partition], bytes: Option<u64>, allowance: Allowance, remote: ChargedMemory) {
         let before = partitions.iter().find_map(Partition::memory_quota);
         let ledger = before.as_ref().map(|before| before.ledger.clone()).unwrap_or_default();
-        let round = before.as_ref().map_or(0, |before| before.round.saturating_add(1));
+        let has_caught_up = partitions.iter().all(Partition::has_caught_up);
+        let round = before.as_ref().map_or(0, |before| before.round.saturating_add(has_caught_up.into()));
 
         let is_loading = round < LOADING_ROUNDS && !ledger.has_reserved();
         let earlier = before.filter(|_| !is_loading).map_or(Allowance::UNLIMITED, |before| before.allowance);
