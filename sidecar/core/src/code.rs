@@ -132,7 +132,8 @@ codes! {
     /// **What to do:** delete data, drain queues, or give those members a higher memory limit or a larger volume.
     /// Writes resume by themselves once there is space.
     StorageFull = "storage_full", 8, 507, Later;
-    /// The sidecar or the partition has more requests than it can accept at the moment. Nothing was applied.
+    /// The sidecar or the partition has more requests than it can accept at the moment, or writes in flight may fill a
+    /// [memory quota](../operations/quotas.md#memory). Nothing was applied.
     ///
     /// **What to do:** retry with backoff. If it persists, spread the work over more partitions or give the sidecars
     /// more CPU.
@@ -165,7 +166,8 @@ codes! {
     /// write is applied once. With a new request ID it could be applied twice.
     Unknown = "unknown", 2, 504, Later;
     /// The retry is so late that the partition cannot tell whether the request was applied. The retry itself was not
-    /// applied. Outcomes are kept for 10 minutes, and for the last 128 requests of a client.
+    /// applied. Outcomes are kept for 10 minutes, and for the last 128 requests of a client. A partition group far above
+    /// its [memory quota](../operations/quotas.md#the-allowance-for-bookkeeping) forgets them sooner.
     ///
     /// **What to do:** read the state, check whether the change is there, and if not, send it as a new request.
     Expired = "expired", 9, 409, Never;
@@ -198,6 +200,7 @@ codes! {
     /// The caller is not allowed to do this. On the application API, the token is missing, the request has a [foreign
     /// `Host` or `Origin`](api.md#browsers), or the sidecar lacks the [right](rights.md) in the partition group. On the
     /// peer port, the certificate has the wrong role: a client cannot vote, and only the operator may use the admin service.
+    /// A pod also gets this code after its namespace's [default partition group](../operations/tenants.md) was deleted.
     ///
     /// **What to do:** send the token, extend `api.allowed-hosts` or `api.allowed-origins`, change the partition group's
     /// `clients`, or use a certificate with the right role.
