@@ -193,7 +193,7 @@ reasons! {
         "Give that namespace the Cluster's default partition group, or move the client pods to another namespace.";
     OpenToAllTenants => "A partition group has no client rules although others have, so every tenant can read and delete its data.",
         "Set `spec.clients` in its PartitionGroup. A [profile's group](../operations/tenants.md#close-the-group-of-a-profile) can have one too.";
-    LeaderPartitionGroupWrong => "An entry of `spec.leaders` names a partition group that does not exist, or names none although tenants have different defaults.",
+    LeaderPartitionGroupWrong => "An entry of `spec.leaders` names a partition group that does not exist or serves no pod, or names none although tenants have different defaults.",
         "Set its `partitionGroup` to the one that the application uses.";
     QuotaFillingUp => "The group uses 80% of a [quota](../operations/quotas.md), or more.",
         "Delete data or stop pods, or raise `spec.quota`.";

@@ -32,7 +32,8 @@ pub struct ClientRule {
     pub access: Access,
 
     /// Whether this partition group serves the whole namespace's requests that name none. A namespace has one default.
-    /// It keeps that of an earlier rule, or the Cluster's once used, until the annotation `coterie.dev/move-namespaces` names it.
+    /// If an earlier rule gave the namespace another default, or its pods have used the Cluster's, this field does not move it.
+    /// To move the namespace, also name it in this PartitionGroup's annotation `coterie.dev/move-namespaces`.
     #[serde(default, rename = "default", skip_serializing_if = "std::ops::Not::not")]
     pub is_default: bool,
 }

@@ -32,7 +32,7 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
     ];
     let lists = [
         quotas::warnings(cluster, &observed.view),
-        tenant_warnings::warnings(cluster, &observed.view),
+        tenant_warnings::warnings(cluster, observed),
         qos::warnings(cluster, observed),
     ];
     ConditionUpdate::warning(found.into_iter().flatten().chain(lists.into_iter().flatten()))

@@ -297,7 +297,7 @@ fn a_published_leader_needs_a_partition_group_that_exists_and_is_not_in_doubt() 
     {
         let running = MemberReport { default_group: Some(default.to_owned()), ..report(&[web()]) };
         let leader = json!({"service": "boss", "group": "workers", "partitionGroup": named, "ports": [{"port": 80}]});
-        let status = cluster_status(json!({"leaders": [leader]}), &running);
+        let status = cluster_status(json!({"leaders": [leader], "clients": {"namespaces": ["web"]}}), &running);
         let message = fixtures::message(&status, "Warning");
         assert_eq!(message.contains("spec.leaders[0].partitionGroup"), is_wrong, "{named:?} {default}: {message}");
     }
@@ -359,4 +359,46 @@ fn a_published_leader_is_in_doubt_only_once_a_namespace_has_moved() {
     };
     assert!(!warns(&report_with_holds()));
     assert!(warns(&MemberReport { held_defaults: Vec::new(), ..report_with_holds() }));
+}
+
+#[test]
+fn a_published_leader_needs_a_partition_group_that_serves_some_pod() {
+    let granting = |name, namespace: &str, access: &str| {
+        group(name, json!({"clients": [{"namespace": namespace, "access": access}]}))
+    };
+    let groups = [
+        web(),
+        group("raft", json!({})),
+        group("open", json!({})),
+        granting("shared", "web", "Use"),
+        granting("read-only", "web", "Read"),
+        granting("foreign", "blog", "Use"),
+    ];
+    let moved = MemberReport { default_group: Some("raft".to_owned()), ..report(&groups) };
+    let held = report_with_holds();
+    let (alone, application) = (json!({"spec": {}}), json!({"spec": {"containers": [{"name": "a", "image": "a"}]}}));
+
+    for (named, running, template, client_pod, is_wrong) in [
+        ("web", &held, &alone, "web/a", true),
+        ("web", &held, &application, "web/a", true),
+        ("raft", &held, &alone, "web/a", false),
+        ("web", &moved, &alone, "web/a", false),
+        ("raft", &moved, &alone, "web/a", true),
+        ("raft", &moved, &alone, "in-own-namespace", false),
+        ("raft", &moved, &application, "web/a", false),
+        ("open", &moved, &alone, "web/a", false),
+        ("shared", &moved, &alone, "web/a", false),
+        ("read-only", &moved, &alone, "web/a", true),
+        ("read-only", &moved, &application, "web/a", false),
+        ("foreign", &moved, &alone, "web/a", true),
+    ] {
+        let leader = json!({"service": "boss", "group": "workers", "partitionGroup": named, "ports": [{"port": 80}]});
+        let spec = json!({"leaders": [leader], "clients": {"namespaces": ["web"]}, "template": template});
+        let clients = [(client_pod.to_owned(), "coterie:test".to_owned())].into();
+        let state = ObservedState { view: view(running), clients, ..observed() };
+
+        let status = status_after(&ClusterStatus::default(), spec, &state, 0);
+        let message = fixtures::message(&status, "Warning");
+        assert_eq!(message.contains("misses their leader"), is_wrong, "{named} {template} {client_pod}: {message}");
+    }
 }
