@@ -3,6 +3,7 @@
 use coterie_cli::local::LocalCluster;
 use coterie_client::{Client, JoinOptions};
 use coterie_conformance::harness::{member_names, prepare_cluster, start, start_cluster};
+use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Grpc, Wire as _, eventually, run};
 use coterie_core::config::builder::{Group, Profile};
 use coterie_proto::admin::{PartitionGroupSpec, SetDefaultPartitionGroupRequest};
@@ -56,11 +57,17 @@ fn the_default_partition_group_stays_when_a_second_is_added_and_changes_only_by_
         admin.apply_partition_group(fast).await.expect("apply");
         all_default_to(&cluster, "raft").await;
 
+        let member = Grpc::<false>::connect(&cluster.endpoint(0));
+        let next_term =
+            async || member.join_stream("workers", JoinParams::default()).await.expect("join").leads().await;
+        let former_term = next_term().await;
+
         let change = |force| SetDefaultPartitionGroupRequest { name: "fast".into(), force };
         let rejected = admin.set_default_partition_group(change(false)).await.expect_err("`raft` is in use");
         assert!(rejected.message().contains("two leaders"), "{rejected}");
         admin.set_default_partition_group(change(true)).await.expect("forced");
         all_default_to(&cluster, "fast").await;
+        assert!(next_term().await > former_term);
     });
 }
 

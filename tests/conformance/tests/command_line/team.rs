@@ -1,8 +1,9 @@
-//! What a team sees with rights only in its own namespace. The sidecars are real, and a script stands for kubectl.
+//! What a team sees with rights only in its own namespace, and how that namespace moves. The sidecars are real, and a
+//! script stands for kubectl.
 
 use coterie_cli::local::LocalCluster;
 use coterie_client::Client;
-use coterie_conformance::tenants::{default_rule, start_client, start_tenant_cluster, tenancy};
+use coterie_conformance::tenants::{default_rule, set_tenancy, start_client, start_tenant_cluster, tenancy};
 use coterie_conformance::{eventually, run};
 use coterie_core::tenancy::{Access, Tenancy};
 use serde_json::{Value, json};
@@ -110,5 +111,34 @@ fn a_client_sidecar_serves_the_quota_of_its_own_team_as_metrics() {
             if samples == expected { Ok(()) } else { Err(samples) }
         })
         .await;
+    });
+}
+
+#[test]
+fn a_namespace_moves_only_to_its_next_default_and_once_its_sidecars_have_stopped() {
+    run(async {
+        let (cluster, web) = start().await;
+        let terminal = Terminal(&cluster, cluster.home());
+        set_tenancy(&cluster, "staging", &tenancy([])).await;
+        terminal.prints(1, "coterie move-namespace staging production", "is not the next default").await;
+        terminal.prints(1, "coterie move-namespace staging data", "has client sidecars").await;
+
+        cluster.stop(web).await.expect("stop");
+        eventually("the namespace moves", || async {
+            let output = terminal.exits(0, "coterie move-namespace staging data || true").await;
+            if output == "data is the default partition group of staging" { Ok(()) } else { Err(output) }
+        })
+        .await;
+        let repeated = terminal.exits(0, "coterie move-namespace staging data --json").await;
+        let expected = json!({"namespace": "staging", "default_partition_group": "data"});
+        assert_eq!(repeated.parse::<Value>().expect("JSON"), expected);
+
+        let next = start_client(&cluster, "next", "staging", "web").await;
+        let client = Client::connect(&cluster.endpoint(next)).expect("an endpoint");
+        eventually("the next pod writes", || async {
+            client.map("m").put("k", "moved").await.map(drop).map_err(|error| error.to_string())
+        })
+        .await;
+        terminal.prints(0, "coterie map get m k --partition-group data", "moved").await;
     });
 }
