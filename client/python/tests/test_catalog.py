@@ -17,3 +17,9 @@ async def test_listings_read_all_pages(clients: list[Client], name: str, monkeyp
     assert [(item.name, item.info.ready) for item in await client.queues(group=first)] == [(first, 1), (second, 1)]
     async with client.lock(first) as one, client.lock(second) as two:
         assert [lock.info.token for lock in await client.locks(prefix=name)] == [one.token, two.token]
+
+
+async def test_the_status_names_the_members_and_their_partitions(clients: list[Client]) -> None:
+    status = await clients[0].status()
+    assert (status.state, len(status.members)) == ("running", 3)
+    assert set(status.partitions[0].replicas) == {member.name for member in status.members}

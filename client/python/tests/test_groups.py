@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 from support import FaultProxy, first_state, until
 
-from coterie import Client, Error, SessionState, Term, group_event
+from coterie import Client, Error, SessionState, Term, group_event, sync
 
 
 async def test_a_member_joins_over_the_unix_socket(
@@ -162,3 +162,24 @@ async def test_work_that_returns_on_a_failed_guard_runs_again(clients: list[Clie
             return term
 
         assert await member.lead(work) > first
+
+
+def test_changes_of_metadata_and_configuration_keep_their_conditions(endpoints: list[str], name: str) -> None:
+    with sync.Client(endpoints[0]) as client, (group := client.group(name)).join({"old": "1"}) as member:
+        first = member.elected()
+        member.set_metadata({"load": "2"}, if_term=first)
+        assert member.info.metadata == group.members()[0].metadata == {"load": "2"}
+
+        revision = group.configure(sync.GroupConfig(max_members=3)).config_revision
+        changed = group.configure(sync.GroupConfig(release_timeout=2), if_config_revision=revision)
+        assert changed.config == sync.GroupConfig(release_timeout=2, max_members=3)
+        with pytest.raises(Error, match="revision_mismatch"):
+            group.configure(sync.GroupConfig(max_members=4), if_config_revision=revision)
+
+        member.release(first)
+        second = member.elected()
+        assert [(record.term, record.ended is None) for record in group.terms()] == [(second, True), (first, False)]
+        with pytest.raises(Error, match="stale_term"):
+            group.set_metadata(member.id, {}, if_term=first)
+        with pytest.raises(Error, match="stale_term"):
+            group.configure(sync.GroupConfig(max_members=4), if_term=first)

@@ -109,6 +109,9 @@ class Call:
     async def client_close(self) -> None:
         await objects.pop(self["handle"]).close()
 
+    async def client_status(self) -> Json:
+        return fields(await self.client.status(), "member", "state")
+
     async def client_groups(self) -> Json:
         return [group(info) for info in await self.client.groups(prefix=self["prefix"])]
 
@@ -151,6 +154,12 @@ class Call:
 
     async def group_get(self) -> Json:
         return group(await self.group.get())
+
+    async def group_configure(self) -> Json:
+        return group(await self.group.configure(coterie.GroupConfig(max_members=self["max_members"])))
+
+    async def group_terms(self) -> Json:
+        return [fields(record, "term", "leader", "cause") for record in await self.group.terms()]
 
     async def group_delete(self) -> None:
         await self.group.delete()
@@ -211,6 +220,9 @@ class Call:
 
     async def member_release(self) -> None:
         await self.member.release(self["term"])
+
+    async def member_set_metadata(self) -> Json:
+        return member(await self.member.set_metadata(self["metadata"]))
 
     async def member_leave(self) -> None:
         await blocks.pop(self["handle"]).__aexit__(None, None, None)
@@ -327,6 +339,9 @@ class Call:
             await self.map.delete(self["key"])
         else:
             await conditional(self.map.delete_if(self["key"], self["if_revision"]))
+
+    async def map_drop(self) -> None:
+        await self.map.drop()
 
     async def map_touch(self) -> Json:
         return milliseconds(await self.map.touch(self["key"], ttl=self.seconds("ttl"), if_revision=self["if_revision"]))

@@ -55,6 +55,7 @@ from coterie._run import is_cancelled, until_cancelled
 from coterie._schedule import Schedule
 from coterie._semaphore import ReadWriteLock, Semaphore
 from coterie._shards import OwningMember, ShardFailure, ShardOwner, Shards, ShardWatch, shard_of
+from coterie._status import ClusterMember, PartitionStatus, Status
 from coterie._subscription import Subscription
 from coterie._transaction import Change, ChangeResult, Condition, TransactionResult
 from coterie._types import (
@@ -67,6 +68,7 @@ from coterie._types import (
     Revision,
     SessionState,
     Term,
+    TermRecord,
     Token,
 )
 from coterie._watch import Watch
@@ -81,6 +83,7 @@ __all__ = [
     "Change",
     "ChangeResult",
     "Client",
+    "ClusterMember",
     "Codec",
     "Condition",
     "Consistency",
@@ -112,6 +115,7 @@ __all__ = [
     "Message",
     "Messages",
     "OwningMember",
+    "PartitionStatus",
     "PermanentError",
     "Queue",
     "QueueInfo",
@@ -133,10 +137,12 @@ __all__ = [
     "ShardWatch",
     "Shards",
     "Share",
+    "Status",
     "Submitted",
     "Subscription",
     "Task",
     "Term",
+    "TermRecord",
     "Token",
     "TransactionResult",
     "TypedQueue",

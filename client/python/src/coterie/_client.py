@@ -16,6 +16,7 @@ from coterie._lock import Lock, lock_from_wire
 from coterie._map import Map
 from coterie._queue import queue_from_wire
 from coterie._semaphore import ReadWriteLock, Semaphore
+from coterie._status import Status, status_from_wire
 from coterie._types import GroupInfo, group_from_wire
 from coterie.v1 import coterie_pb2 as v1
 
@@ -93,6 +94,11 @@ class Client:
     def read_write_lock(self, name: str) -> ReadWriteLock:
         """Returns a handle to the named lock for many readers or one writer. Sends no request."""
         return ReadWriteLock(connection=self._connection, name=name)
+
+    async def status(self) -> Status:
+        """Reads the cluster as this client's sidecar sees it. It works in every state of the sidecar."""
+        status = await self._connection.read("ClusterInfo/Status", v1.StatusRequest(), v1.StatusResponse)
+        return status_from_wire(status)
 
     async def groups(self, partition_group: str = "", *, prefix: str = "") -> tuple[GroupInfo, ...]:
         """Lists the groups whose names start with `prefix`, in one partition group or in all.

@@ -62,6 +62,7 @@ FEATURES = {
     "Tasks/DeleteSchedule": "schedules",
     "Tasks/ListSchedules": "schedules",
     "Tasks/SubmitInSequence": "sequences",
+    "Groups/ListTerms": "the history of terms",
     "Groups/TakeShards": "shards",
     "Groups/GetShards": "shards",
     "Groups/WatchShards": "shards",

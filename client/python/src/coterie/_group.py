@@ -13,7 +13,7 @@ from coterie._barrier import Barrier
 from coterie._block import block
 from coterie._error import Error
 from coterie._handle import Handle
-from coterie._member import Member, join_request, membership, rejoining
+from coterie._member import Member, join_request, membership, rejoining, set_metadata
 from coterie._message import Messages
 from coterie._own_shards import ShardRunner
 from coterie._ownership import ShardHandler, ShardWork
@@ -28,10 +28,13 @@ from coterie._types import (
     MemberId,
     MemberInfo,
     Replication,
+    Revision,
     Term,
+    TermRecord,
     config_to_wire,
     group_from_wire,
     member_from_wire,
+    term_from_wire,
 )
 from coterie._value import check_text
 from coterie._watch import Watch
@@ -73,6 +76,29 @@ class Group(Handle):
         """Reads the members, in join order."""
         return (await self.get()).members
 
+    async def terms(self) -> tuple[TermRecord, ...]:
+        """Reads the group's last terms and why each has ended, the latest first."""
+        message = v1.ListTermsRequest(group=self.name, partition_group=self.partition_group)
+        listed = await self.connection.read("Groups/ListTerms", message, v1.ListTermsResponse)
+        return tuple(map(term_from_wire, listed.terms))
+
+    async def configure(
+        self, config: GroupConfig, *, if_term: Term | None = None, if_config_revision: Revision | None = None
+    ) -> GroupInfo:
+        """Changes the group's configuration. A field that is `None` keeps its value.
+
+        Fails with `stale_term` if the group has a newer term than `if_term`, and with `revision_mismatch` if
+        `if_config_revision` is not its `GroupInfo.config_revision`.
+        """
+        message = v1.ConfigureGroupRequest(
+            group=self.name,
+            partition_group=self.partition_group,
+            config=config_to_wire(config),
+            if_term=if_term,
+            if_config_revision=if_config_revision,
+        )
+        return group_from_wire(await self.connection.write("Groups/Configure", message, v1.Group, self.request))
+
     async def delete(self) -> None:
         """Deletes the group and ends all its memberships. If it is created again, its terms continue to increase."""
         message = v1.DeleteGroupRequest(group=self.name, partition_group=self.partition_group)
@@ -106,6 +132,12 @@ class Group(Handle):
             group=self.name, partition_group=self.partition_group, member=member, candidate=candidate
         )
         return member_from_wire(await self.connection.write("Groups/SetCandidate", message, v1.Member, self.request))
+
+    async def set_metadata(
+        self, member: MemberId, metadata: Mapping[str, str], *, if_term: Term | None = None
+    ) -> MemberInfo:
+        """Replaces all metadata of a member. Fails with `stale_term` if the group has a newer term than `if_term`."""
+        return await set_metadata(self, member, metadata, if_term)
 
     @block
     async def join(

@@ -95,7 +95,7 @@ class Member:
         self._on_shards_changed: Callable[[], None] = lambda: None
         self._tasks: list[asyncio.Task[None]] = []
         self.info: MemberInfo
-        """The member's details at the time of the join."""
+        """The member's details at the time of the join, or of its last `set_metadata`."""
 
     @classmethod
     async def join(cls, connection: Connection, message: v1.JoinRequest) -> Member:
@@ -278,6 +278,13 @@ class Member:
         message = v1.ReleaseRequest(group=self._group, partition_group=self._partition_group, term=term)
         await self._connection.write("Groups/Release", message, v1.Group)
 
+    async def set_metadata(self, metadata: Mapping[str, str], *, if_term: Term | None = None) -> MemberInfo:
+        """Replaces all metadata of this member; see `Group.set_metadata`."""
+        self._check_process()
+        group = Handle(connection=self._connection, name=self._group, partition_group=self._partition_group)
+        self.info = await set_metadata(group, self.id, metadata, if_term)
+        return self.info
+
     async def ended(self) -> None:
         """Waits until the membership has ended."""
         self._check_process()
@@ -401,6 +408,13 @@ class Member:
 
         self._monitor.set_validity(new.valid_until if leads else -math.inf)
         self._changes.notify()
+
+
+async def set_metadata(group: Handle, member: MemberId, metadata: Mapping[str, str], term: Term | None) -> MemberInfo:
+    message = v1.SetMetadataRequest(
+        group=group.name, partition_group=group.partition_group, member=member, metadata=metadata, if_term=term
+    )
+    return member_from_wire(await group.connection.write("Groups/SetMetadata", message, v1.Member, group.request))
 
 
 def join_request(

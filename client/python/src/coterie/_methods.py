@@ -9,6 +9,7 @@ from typing import Literal
 Lane = Literal["calls", "settlements", "upkeep", "waits"]
 
 METHODS: dict[str, tuple[str, Lane]] = {
+    "Groups/Configure": ("configure_group", "calls"),
     "Groups/Create": ("create_group", "calls"),
     "Groups/Delete": ("delete_group", "calls"),
     "Groups/Evict": ("evict", "calls"),
@@ -17,12 +18,14 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Groups/GetShards": ("get_shards", "calls"),
     "Groups/Leave": ("leave", "upkeep"),
     "Groups/List": ("list_groups", "calls"),
+    "Groups/ListTerms": ("list_terms", "calls"),
     "Groups/Promote": ("promote", "calls"),
     "Groups/Release": ("release", "upkeep"),
     "Groups/ReleaseShards": ("release_shards", "settlements"),
     "Groups/Self": ("self_state", "upkeep"),
     "Groups/SelfShards": ("self_shards", "upkeep"),
     "Groups/SetCandidate": ("set_candidate", "calls"),
+    "Groups/SetMetadata": ("set_metadata", "calls"),
     "Groups/StepDown": ("step_down", "calls"),
     "Groups/TakeShards": ("take_shards", "upkeep"),
     "Groups/WaitForMembers": ("wait_for_members", "waits"),

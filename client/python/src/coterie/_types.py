@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import NewType
 
@@ -135,6 +135,26 @@ class GroupInfo:
     """For a stale read, the seconds since the replica last heard from its leader. Otherwise 0."""
     partition_group: str = ""
     """The partition group that stores the group."""
+    config_revision: Revision = field(default=Revision(0), compare=False)
+    """The revision of the last change to `config`, for `Group.configure`."""
+
+
+@dataclass(frozen=True, slots=True)
+class TermRecord:
+    """One term of a group, returned by `Group.terms`."""
+
+    term: Term
+    leader: MemberId
+    sidecar: str
+    """The name of the leader's sidecar."""
+    elected: float
+    """When the term began, in Unix seconds."""
+    ended: float | None
+    """When it ended, in Unix seconds; `None` while it lasts."""
+    cause: str
+    """Why it ended, such as `left`, `stepped_down` or `session_expired`; empty while it lasts."""
+    reason: str
+    """The reason with which the leader was asked to step down, or was evicted."""
 
 
 def session_state(state: v1.SessionState) -> SessionState:
@@ -171,6 +191,19 @@ def group_from_wire(group: v1.Group) -> GroupInfo:
         revision=Revision(group.revision),
         stale_for=group.stale_ms / 1_000,
         partition_group=group.partition_group,
+        config_revision=Revision(group.config_revision),
+    )
+
+
+def term_from_wire(record: v1.TermRecord) -> TermRecord:
+    return TermRecord(
+        term=Term(record.term),
+        leader=MemberId(record.leader),
+        sidecar=record.sidecar,
+        elected=record.elected_ms / 1_000,
+        ended=limit_from_wire(record.ended_ms),
+        cause=record.cause,
+        reason=record.reason,
     )
 
 

@@ -40,6 +40,7 @@ class Client(Wrapper[aio.Client]):
     lock = handle(aio.Client.lock, Lock)
     semaphore = handle(aio.Client.semaphore, Semaphore)
     read_write_lock = handle(aio.Client.read_write_lock, ReadWriteLock)
+    status = blocking(aio.Client.status)
     groups = blocking(aio.Client.groups)
     maps = blocking(aio.Client.maps)
     locks = blocking(aio.Client.locks)
