@@ -12,6 +12,11 @@ public interface Codec<T> {
   /** Decodes a value. */
   T decode(byte[] bytes) throws IOException;
 
+  /** Returns whether {@link #encode} takes null. If it does not, a call with a null value fails before it. */
+  default boolean encodesNull() {
+    return false;
+  }
+
   /** Returns the codec of UTF-8 text. */
   static Codec<String> text() {
     return Values.TEXT;
@@ -23,8 +28,9 @@ public interface Codec<T> {
   }
 
   /**
-   * Returns a JSON codec for records, plain classes, arrays and {@code java.time}. It uses the names of the fields
-   * and no annotations; for those, implement this interface with your own mapper. Empty bytes count as null.
+   * Returns a JSON codec for records, plain classes, collections, enums, {@code Optional}, {@code Date} and
+   * {@code java.time}. It uses the names of the fields and no annotations; for those, and for fields whose type is
+   * abstract, implement this interface with your own mapper. Empty bytes count as null.
    */
   static <T> Codec<T> json(Class<T> type) {
     return new JsonCodec<>(Arguments.required("type", type));

@@ -38,9 +38,9 @@ final class Values {
 
   private Values() {}
 
-  /** Copies the bytes, so that the caller may reuse its array at once. Only JSON has a null. */
+  /** Copies the bytes, so that the caller may reuse its array at once. */
   static <T> ByteString encode(String name, Codec<T> codec, T value) {
-    if (!(codec instanceof JsonCodec)) {
+    if (!codec.encodesNull()) {
       Arguments.required(name, value);
     }
     try {
