@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+from collections import Counter, deque
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from datetime import UTC, date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum, Flag, IntEnum
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
+from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
 
+import pydantic
 import pytest
+from pydantic import BaseModel, Field, RootModel, SecretStr
+from test_handlers import running
+from typing_extensions import TypeAliasType
 
-from coterie import JSON, json_codec
+from coterie import JSON, Client, Job, json_codec
 from coterie._value import to_bytes
 
 
 @dataclass
 class Order:
     item: str
-    price: float = 0
+    price: float = 0.0
     state: Literal["new", "paid"] = "new"
     parts: list[Order] = field(default_factory=list)
     counts: dict[str, int] | None = None
@@ -48,3 +63,179 @@ def test_a_type_without_a_json_form_is_rejected_at_once() -> None:
         json_codec(list[bytes])
     with pytest.raises(TypeError, match="RAW"):
         JSON.encode(b"bytes")
+
+
+T = TypeVar("T")
+ID = UUID(int=7)
+NOON = datetime(2026, 5, 1, 12, 0, 0, 123_456, UTC)
+LONG_DECIMAL = Decimal("12345678901234567890.12")
+
+
+class Plan(Enum):
+    FREE = "free"
+    RANGE = (1, 2)
+    RATE = Decimal("0.5")
+
+
+class Level(IntEnum):
+    HIGH = 2
+
+
+class Access(Flag):
+    READ = 1
+    WRITE = 2
+
+
+class Point(NamedTuple):
+    day: date
+    height: float
+
+
+class Row(TypedDict):
+    id: UUID
+    note: NotRequired[str]
+
+
+@dataclass
+class Page(Generic[T]):
+    items: list[T]
+
+
+@dataclass
+class Days(Page[date]):
+    pass
+
+
+@dataclass
+class Upload(Order):
+    content: bytes = b""
+    id: UUID = field(init=False, default_factory=uuid4)
+
+
+class Invoice(BaseModel, strict=True, extra="forbid"):
+    invoice_id: UUID = Field(alias="invoiceId")
+    due: date
+    net: Decimal
+
+    @pydantic.computed_field
+    def gross(self) -> Decimal:
+        return self.net * 2
+
+
+class Renamed(BaseModel):
+    written: int = Field(default=0, serialization_alias="out")
+    read: int = Field(default=0, validation_alias="in")
+
+
+class Login(BaseModel):
+    passwords: list[SecretStr] = []
+    hint: str = ""
+    score: float = 0.0
+
+
+@pydantic.dataclasses.dataclass
+class Stock:
+    count: pydantic.PositiveInt
+
+
+INVOICE = Invoice(invoiceId=ID, due=NOON.date(), net=Decimal("19.90"))
+UserId = NewType("UserId", UUID)
+Ids = TypeAliasType("Ids", list[UUID])
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (list[datetime], [NOON, NOON.replace(tzinfo=None), NOON.astimezone(timezone(timedelta(hours=-3)))]),
+        (list[datetime | date], [NOON, NOON.date()]),
+        (time, NOON.timetz()),
+        (list[timedelta], [timedelta(0), timedelta(seconds=10), timedelta(microseconds=-1), timedelta.max]),
+        (tuple[Decimal, float, Any, Decimal | float], (LONG_DECIMAL, 0.1, {"a": [0.1]}, 0.1)),
+        (list[Plan], list(Plan)),
+        (Literal[Plan.FREE], Plan.FREE),
+        (Access, Access.READ | Access.WRITE),
+        (dict[UUID, dict[Level, dict[date, int]]], {ID: {Level.HIGH: {NOON.date(): 1}}}),
+        (Mapping[int, Sequence[UserId]], {1: [ID]}),
+        (tuple[set[UUID], frozenset[int], deque[int], Counter[str]], ({ID}, frozenset([1]), deque([1]), Counter("aa"))),
+        (tuple[Path, IPv4Address, ZoneInfo], (Path("/a"), IPv4Address("192.0.2.1"), ZoneInfo("Asia/Tokyo"))),
+        (tuple[Point, ...], (Point(NOON.date(), 1.5),)),
+        (Annotated[Row, "a note"], {"id": ID}),
+        (Ids, [ID]),
+        (Days, Days([NOON.date()])),
+        (float | int, 2**53 + 1),
+        (list[Order | Upload], [Order("a"), Upload("b", content=b"\x00\xff")]),
+        (Invoice, INVOICE),
+        (Page[Invoice | None], Page([INVOICE, None])),
+        (RootModel[list[UUID]], RootModel[list[UUID]]([ID])),
+        (Renamed, Renamed.model_validate({"written": 1, "in": 2})),
+        (Login, Login(hint="**********")),
+        (Stock, Stock(1)),
+    ],
+)
+def test_a_value_comes_back_with_its_types(kind: Any, value: Any) -> None:
+    codec = json_codec(kind)
+    assert repr(codec.decode(to_bytes(codec.encode(value)))) == repr(value)
+    assert JSON.encode(value) == codec.encode(value)
+
+
+def test_a_model_has_its_aliases_and_every_digit_of_a_number() -> None:
+    encoded = f'{{"invoiceId":"{ID}","due":"2026-05-01","net":"19.90"}}'
+    assert JSON.encode(INVOICE) == encoded
+    assert json_codec(Invoice).decode(encoded.replace('"19.90"', str(LONG_DECIMAL)).encode()).net == LONG_DECIMAL
+
+
+def test_the_times_of_java_and_pydantic_are_read() -> None:
+    zoned = json_codec(datetime).decode(b'"2026-05-01T21:00:00.123456789+09:00[Asia/Tokyo]"')
+    assert (zoned, zoned.tzinfo) == (NOON, ZoneInfo("Asia/Tokyo"))
+    durations = json_codec(list[timedelta]).decode(b'["PT-1M-0.5S", "P1Y2D"]')
+    assert durations == [timedelta(seconds=-60.5), timedelta(days=367)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "encoded", "reason"),
+    [
+        (list[Decimal], b'["many"]', r"value\[0\]: must be Decimal, not 'many'"),
+        (Plan, b'"gold"', "value: must be Plan, not 'gold'"),
+        (timedelta, b'"P1M"', "must be timedelta"),
+        (dict[int, int], b'{"a": 1}', "value.a: must be int"),
+        (Point, b"[1]", "must have 2 items"),
+        (Row | None, b"{}", "value.id: is missing"),
+        (list[Stock], b'[{"count": 0}]', r"(?s)value\[0\].*count.*greater than 0"),
+    ],
+)
+def test_a_form_that_the_type_does_not_have_is_rejected(kind: Any, encoded: bytes, reason: str) -> None:
+    with pytest.raises(ValueError, match=reason):
+        json_codec(kind).decode(encoded)
+
+
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        (Login(passwords=[SecretStr("a")]), r"value.passwords\[0\]: a secret"),
+        (Login(score=float("inf")), "Out of range"),
+        (Decimal("NaN"), "JSON has no NaN"),
+        ({(1, 2): 3}, "tuple cannot be a key"),
+    ],
+)
+def test_a_value_that_would_not_come_back_is_not_written(value: Any, reason: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=reason):
+        JSON.encode(value)
+
+
+def test_the_codec_works_without_pydantic() -> None:
+    program = "import sys; sys.modules['pydantic'] = None; import coterie; coterie.json_codec(set[int]).encode({1})"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+async def test_a_handler_gets_a_model_and_may_return_an_entry(clients: list[Client], name: str) -> None:
+    group, days = clients[0].group(name), clients[0].map(name)
+
+    async def store(job: Job[Invoice]) -> object:
+        await days.put("due", bytes([job.value.due.month]))
+        return await days.get("due")
+
+    await group.create()
+    worker = group.worker()
+    worker.handle("invoices", store, codec=json_codec(Invoice))
+    async with running(worker):
+        assert (await group.queue("invoices").typed().call(INVOICE))["value"] == [5]

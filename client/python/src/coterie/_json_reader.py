@@ -1,0 +1,302 @@
+"""Reads JSON as a given type. The type is analysed once, into one function for each of its parts."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from binascii import a2b_base64
+from collections import Counter, OrderedDict, abc, deque
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from types import NoneType, UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    Generic,
+    Literal,
+    NewType,
+    NotRequired,
+    TypeVar,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+from coterie._json_pydantic import is_model, model_adapter
+from coterie._json_times import parse_datetime, parse_duration
+from coterie._json_writer import SCALAR_TYPES, TEXT_TYPES, to_json
+
+Reader = Callable[[Any, str], Any]
+"""Converts parsed JSON. The second argument is its path, for errors."""
+
+_TIMES: dict[type, Callable[[str], Any]] = {
+    datetime: parse_datetime,
+    date: date.fromisoformat,
+    time: time.fromisoformat,
+    timedelta: parse_duration,
+}
+_COLLECTIONS: dict[Any, type] = {
+    **{kind: kind for kind in (list, tuple, set, frozenset, deque)},
+    **dict.fromkeys([abc.Sequence, abc.MutableSequence, abc.Collection], list),
+    **dict.fromkeys([abc.Set, abc.MutableSet], set),
+}
+_MAPPINGS: dict[Any, type] = {
+    **{kind: kind for kind in (dict, OrderedDict, Counter)},
+    **dict.fromkeys([abc.Mapping, abc.MutableMapping], dict),
+}
+
+
+class TypedDecoder:
+    """Raises `TypeError` at once for a type that it cannot read."""
+
+    def __init__(self, kind: Any) -> None:
+        self._named: dict[Any, Reader] = {}
+        """The readers of classes and aliases, which may contain themselves."""
+        self._has_decimals = False
+        """If so, all fractions are parsed as `Decimal`, because a float would lose digits."""
+        self._read = self._reader(kind)
+
+    def decode(self, encoded: bytes) -> Any:
+        return self._read(json.loads(encoded or b"null", parse_float=Decimal if self._has_decimals else None), "value")
+
+    def _reader(self, kind: Any) -> Reader:  # noqa: PLR0911 (one for each family of types)
+        origin, parts = get_origin(kind) or kind, get_args(kind)
+        if kind in (Any, object) or isinstance(kind, TypeVar):
+            return self._untyped
+        if origin in (Annotated, Final) and parts:
+            return self._reader(parts[0])
+        if isinstance(kind, NewType):
+            return self._reader(kind.__supertype__)
+        if origin in (Union, UnionType):
+            return self._union(kind)
+
+        if is_model(kind):
+            adapter = model_adapter(kind)
+            self._has_decimals |= adapter.has_decimals
+            return adapter.read
+        if _is_alias(origin) or _field_names(origin) is not None:
+            return self._recursive(kind)
+
+        if origin is tuple and parts and parts[-1] is not ...:
+            return self._tuple(kind, parts, tuple)
+        if origin in _COLLECTIONS:
+            return self._collection(kind, parts[0] if parts else Any, _COLLECTIONS[origin])
+        if origin in _MAPPINGS:
+            key, item, *_ = *parts, Any, Any
+            return self._mapping(kind, key, item, _MAPPINGS[origin])
+        return self._scalar(NoneType if kind is None else kind)
+
+    def _untyped(self, form: Any, _path: str = "") -> Any:
+        return json.loads(json.dumps(form, default=float)) if self._has_decimals else form
+
+    def _scalar(self, kind: Any) -> Reader:
+        convert: Callable[[Any], Any] = kind
+        forms: tuple[type, ...] = (str,)
+        if get_origin(kind) is Literal:
+            convert, forms = self._choice(get_args(kind), None), SCALAR_TYPES
+        elif kind in SCALAR_TYPES:
+            forms = (int, Decimal) if kind is float else ()
+        elif kind is Decimal:
+            self._has_decimals, forms = True, (str, int)
+        elif kind in _TIMES:
+            convert = _TIMES[kind]
+        elif kind in (bytes, bytearray) and self._named:
+            # Bytes outside a class are the job of `RAW`.
+            convert, forms = lambda form: kind(_octets(form)), (str, list)
+        elif isinstance(kind, type) and issubclass(kind, Enum):
+            convert, forms = self._choice(tuple(kind), kind), (*SCALAR_TYPES, Decimal, list, dict)
+        elif not (isinstance(kind, type) and issubclass(kind, TEXT_TYPES)):
+            raise TypeError(f"json_codec cannot read {kind!r}; pass your own Codec(encode, decode)")
+
+        def read(form: Any, path: str) -> Any:
+            if type(form) is kind:
+                return form
+            if type(form) not in forms:
+                raise _mismatch(form, kind, path)
+            try:
+                return convert(form)
+            except (ArithmeticError, LookupError, TypeError, ValueError) as error:
+                raise ValueError(f"{path}: must be {_name(kind)}, not {form!r:.60}") from error
+
+        return read
+
+    def _choice(self, choices: tuple[Any, ...], enum: type[Enum] | None) -> Callable[[Any], Any]:
+        forms = [json.loads(to_json(choice)) for choice in choices]
+
+        def convert(form: Any) -> Any:
+            form = self._untyped(form)
+            # The class also knows combinations of flags, and its own `_missing_`.
+            return enum(form) if enum is not None and form not in forms else choices[forms.index(form)]
+
+        return convert
+
+    def _union(self, kind: Any) -> Reader:
+        parts = get_args(kind)
+        options = [(self._reader(part), set(_field_names(get_origin(part) or part) or ())) for part in parts]
+        has_several_classes = sum(bool(names) for _, names in options) > 1
+        exact = {int, NoneType}.intersection(parts)
+
+        def read(form: Any, path: str) -> Any:
+            if type(form) in exact:
+                return form
+            if type(form) is Decimal and float in parts:
+                return float(form)
+
+            ranked = options
+            if has_several_classes and type(form) is dict:
+                # A class ignores unknown fields, so the first one that fits could drop some.
+                ranked = sorted(options, key=lambda option: len(form.keys() - option[1]))
+            causes = []
+            for option, _ in ranked:
+                try:
+                    return option(form, path)
+                except (TypeError, ValueError) as error:
+                    causes.append(str(error))
+            raise ValueError(f"{_mismatch(form, kind, path)} ({'; '.join(causes)})")
+
+        return read
+
+    def _collection(self, kind: Any, item_kind: Any, build: type) -> Reader:
+        read_item = self._reader(item_kind)
+
+        def read(form: Any, path: str) -> Any:
+            if type(form) is not list:
+                raise _mismatch(form, kind, path)
+            return build([read_item(item, f"{path}[{index}]") for index, item in enumerate(form)])
+
+        return read
+
+    def _tuple(self, kind: Any, parts: abc.Iterable[Any], build: Callable[[Any], Any]) -> Reader:
+        readers = [self._reader(part) for part in parts]
+
+        def read(form: Any, path: str) -> Any:
+            if type(form) is not list:
+                raise _mismatch(form, kind, path)
+            if len(form) != len(readers):
+                raise ValueError(f"{path}: must have {len(readers)} items, not {len(form)}")
+            return build(readers[index](item, f"{path}[{index}]") for index, item in enumerate(form))
+
+        return read
+
+    def _mapping(self, kind: Any, key_kind: Any, item_kind: Any, build: type) -> Reader:
+        read_text, read_item = self._reader(key_kind), self._reader(item_kind)
+
+        def read_key(key: str, path: str) -> Any:
+            try:
+                return read_text(key, path)
+            except ValueError:
+                # JSON puts a key in quotes even if it is a number.
+                with suppress(ValueError):
+                    return read_text(json.loads(key), path)
+                raise
+
+        def read(form: Any, path: str) -> Any:
+            if type(form) is not dict:
+                raise _mismatch(form, kind, path)
+            return build({read_key(key, at := f"{path}.{key}"): read_item(item, at) for key, item in form.items()})
+
+        return read
+
+    def _recursive(self, kind: Any) -> Reader:
+        if kind not in self._named:
+            self._named[kind] = lambda form, path: self._named[kind](form, path)
+            is_alias = _is_alias(get_origin(kind) or kind)
+            self._named[kind] = self._reader(_bind(kind.__value__, _arguments(kind))) if is_alias else self._class(kind)
+        return self._named[kind]
+
+    def _class(self, kind: Any) -> Reader:
+        """Reads a dataclass, a `TypedDict` or a `NamedTuple`."""
+        origin = get_origin(kind) or kind
+        hints, arguments = get_type_hints(origin), _arguments(kind)
+        fields = {name: _bind(hints.get(name, Any), arguments) for name in _field_names(origin) or ()}
+        if issubclass(origin, tuple):
+            return self._tuple(kind, fields.values(), origin._make)
+        readers = [(name, self._reader(part)) for name, part in fields.items()]
+        late_readers = self._late_readers(origin, hints)
+        required = _required_keys(origin)
+
+        def read(form: Any, path: str) -> Any:
+            if type(form) is not dict:
+                raise _mismatch(form, kind, path)
+            if required and (missing := required - form.keys()):
+                raise ValueError(f"{path}.{min(missing)}: is missing")
+
+            value = origin(**{name: field(form[name], f"{path}.{name}") for name, field in readers if name in form})
+            for name, field in late_readers:
+                with suppress(KeyError, TypeError, ValueError):
+                    object.__setattr__(value, name, field(form[name], path))
+            return value
+
+        return read
+
+    def _late_readers(self, kind: Any, hints: dict[str, Any]) -> list[tuple[str, Reader]]:
+        """Reads the fields with `init=False`. One that cannot be read keeps the value that its class gives it."""
+        readers = []
+        for field in dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ():
+            if not field.init:
+                named = dict(self._named)
+                try:
+                    readers.append((field.name, self._reader(hints[field.name])))
+                except (NameError, TypeError):
+                    self._named = named
+        return readers
+
+
+def _is_alias(kind: Any) -> bool:
+    """Recognizes the result of the `type` statement, whose class Python 3.11 lacks."""
+    return type(kind).__name__ == "TypeAliasType"
+
+
+def _field_names(kind: Any) -> list[str] | None:
+    if not isinstance(kind, type) or issubclass(kind, Enum):
+        return None
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind) if field.init]
+    if is_model(kind):
+        return [field.alias or name for name, field in getattr(kind, "model_fields", {}).items()]
+    if hasattr(kind, "__required_keys__"):
+        return list(kind.__annotations__)
+    return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None
+
+
+def _required_keys(kind: Any) -> set[str]:
+    """A `TypedDict` overlooks `NotRequired` in postponed annotations."""
+    hints = get_type_hints(kind, include_extras=True)
+    return {key for key in getattr(kind, "__required_keys__", ()) if get_origin(hints[key]) is not NotRequired}
+
+
+def _arguments(kind: Any) -> dict[Any, Any]:
+    """Returns the types that a generic class and its bases have for their type variables."""
+    origin = get_origin(kind) or kind
+    arguments = dict(zip(getattr(origin, "__parameters__", ()), get_args(kind), strict=False))
+    for base in getattr(origin, "__orig_bases__", ()):
+        if get_origin(base) is not Generic:
+            arguments = _arguments(_bind(base, arguments)) | arguments
+    return arguments
+
+
+def _bind(kind: Any, arguments: dict[Any, Any]) -> Any:
+    if isinstance(kind, TypeVar):
+        return arguments.get(kind, Any)
+    variables = getattr(kind, "__parameters__", ()) if arguments and get_origin(kind) else ()
+    return kind[tuple(arguments.get(variable, Any) for variable in variables)] if variables else kind
+
+
+def _octets(form: str | list[int]) -> bytes | list[int]:
+    """Go writes bytes as base64, and the others as numbers. Those of an older Java SDK have a sign."""
+    if isinstance(form, str):
+        return a2b_base64(form, strict_mode=True)
+    return [number + 256 if -128 <= number < 0 else number for number in form]
+
+
+def _name(kind: Any) -> str:
+    return kind.__name__ if isinstance(kind, type) else str(kind)
+
+
+def _mismatch(form: Any, kind: Any, path: str) -> ValueError:
+    return ValueError(f"{path}: must be {_name(kind)}, not {type(form).__name__}")
