@@ -12,9 +12,10 @@
     <protobuf.version>4.36.2</protobuf.version>
   </properties>
   <dependencies>
+    <!-- Not protobuf-javalite, which cannot work without sun.misc.Unsafe. -->
     <dependency>
       <groupId>com.google.protobuf</groupId>
-      <artifactId>protobuf-javalite</artifactId>
+      <artifactId>protobuf-java</artifactId>
       <version>${protobuf.version}</version>
     </dependency>
   </dependencies>
@@ -46,7 +47,6 @@
         <version>3.10.3</version>
         <configuration>
           <protocVersion>${protobuf.version}</protocVersion>
-          <liteOnly>true</liteOnly>
           <sourceDirectories>
             <directory>${project.build.directory}/proto</directory>
           </sourceDirectories>
