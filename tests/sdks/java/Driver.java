@@ -52,6 +52,8 @@ final class Driver {
       case "client.connect" -> Request.keep(
           Coterie.builder().endpoint(request.text("endpoint")).timeout(request.duration("timeout")).connect());
       case "client.close" -> CompletableFuture.runAsync(request.<Coterie>object("handle")::close);
+      case "client.status" ->
+          request.then(request.client().status(), status -> Map.of("member", status.member(), "state", status.state()));
       case "client.groups" -> request.each(request.client().catalog().groups(prefix), GroupCalls::groupInfo);
       case "client.locks" -> request.each(request.client().catalog().locks(prefix), LockCalls::info);
       case "client.maps" -> request.each(

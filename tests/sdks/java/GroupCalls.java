@@ -28,6 +28,11 @@ final class GroupCalls {
           ? group.create(new GroupConfig(request.duration("release_timeout"), request.integer("max_members")))
           : group.create(), GroupCalls::groupInfo);
       case "group.get" -> request.then(group.get(), GroupCalls::groupInfo);
+      case "group.configure" -> request.then(
+          group.configure(GroupConfig.defaults().withMaxMembers(request.integer("max_members"))),
+          GroupCalls::groupInfo);
+      case "group.terms" -> request.each(
+          election.terms(), term -> Map.of("term", term.term(), "leader", term.leader(), "cause", term.cause()));
       case "group.delete" -> group.delete();
       case "group.step_down" -> request.then(election.stepDown(reason), GroupCalls::groupInfo);
       case "group.promote" -> request.then(election.promote(member, reason), GroupCalls::groupInfo);
@@ -57,6 +62,7 @@ final class GroupCalls {
       case "member.fence" -> member.fence().map(Request::keep).orElse(null);
       case "member.lead" -> member.lead(work(request));
       case "member.release" -> member.release(request.number("term"));
+      case "member.set_metadata" -> request.then(member.setMetadata(request.get("metadata")), GroupCalls::memberInfo);
       case "member.leave" -> member.leave();
       case "member.ended" -> member.ended();
       default -> throw request.unknown();

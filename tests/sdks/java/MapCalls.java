@@ -39,6 +39,7 @@ final class MapCalls {
           request.then(isConditional ? map.touchIf(key, ttl, revision) : map.touch(key, ttl), Duration::toMillis);
       case "map.add" -> request.then(map.add(key, request.number("by"), addOptions(request)),
           added -> Map.of("sum", added.sum(), "revision", added.revision(), "ttl_ms", added.ttl().toMillis()));
+      case "map.drop" -> map.drop();
       case "map.list" -> map.list(request.text("prefix"));
       case "map.transact" -> transact(request, map.transaction());
       case "map.watch" -> request.follow(map.watchTransactions(request.text("prefix"), request.text("after"),

@@ -25,10 +25,10 @@ public final class Barrier {
   /** Works as {@link #enter()} does, and joins with options. */
   public CompletableFuture<LocalMember> enter(JoinOptions options) {
     Arguments.required("options", options);
-    return group.caller.claim(Route.WAIT_FOR_MEMBERS, scope -> ReleasedSidecar.lacksWaits(scope, group)
+    return group.joins.start(Route.WAIT_FOR_MEMBERS, (scope, joined) -> ReleasedSidecar.lacksWaits(scope, group)
         .thenCompose(isOld -> isOld
-            ? ReleasedSidecar.enterBarrier(scope, group, size, wait -> joinAndWait(scope, options, wait))
-            : joinAndWait(scope, options, member -> waitAs(scope, member.id()))), LocalMember::abandon);
+            ? ReleasedSidecar.enterBarrier(scope, group, size, wait -> joinAndWait(scope, options, joined, wait))
+            : joinAndWait(scope, options, joined, member -> waitAs(scope, member.id()))));
   }
 
   /** Completes when the group has enough members. It does not join, and waits for a group that does not exist yet. */
@@ -37,9 +37,11 @@ public final class Barrier {
         waitAs(scope, 0), "not_in_this_version", () -> ReleasedSidecar.awaitMembers(scope, group, size)));
   }
 
-  private CompletableFuture<LocalMember> joinAndWait(
-      Scope scope, JoinOptions options, Function<Membership, CompletableFuture<Void>> wait) {
-    return Membership.join(scope, group, options.outlastingDrain()).thenCompose(member -> wait.apply(member)
+  private CompletableFuture<LocalMember> joinAndWait(Scope scope, JoinOptions options,
+      CompletableFuture<Membership> joined, Function<Membership, CompletableFuture<Void>> wait) {
+    CompletableFuture<Membership> joining = Membership.join(scope, group, options.outlastingDrain());
+    joining.thenAccept(joined::complete);
+    return joining.thenCompose(member -> wait.apply(member)
         .whenComplete((ignored, error) -> {
           if (error != null) {
             member.abandon();

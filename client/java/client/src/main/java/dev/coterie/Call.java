@@ -18,6 +18,8 @@ final class Call<R> {
   final WriteIds.WriteId writeId;
   /** Gives back a response that comes after the caller has given up. */
   Consumer<R> undo = response -> {};
+  /** From then on, a missing sidecar fails the call. If it is null, only the timeout does. */
+  Deadline connectBy;
   /** Carried the response. */
   OperationStream stream;
 
@@ -99,7 +101,9 @@ final class Call<R> {
     if (isUncertain) {
       uncertainty = error;
     }
-    if (isWorthRepeating(error, isUncertain)) {
+    if (error.is("disconnected") && !isUncertain && connectBy != null && connectBy.isPast()) {
+      fail(transport.endpoint.unreachable(error.detail()));
+    } else if (isWorthRepeating(error, isUncertain)) {
       transport.loop.backoff(scope, failures++).whenComplete((ignored, ended) -> {
         if (ended == null) {
           attempt();

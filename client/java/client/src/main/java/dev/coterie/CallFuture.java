@@ -8,8 +8,8 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** The future that the application gets. Ending it early, as {@code cancel} and {@code orTimeout} do, ends the call. */
-final class CallFuture<T> extends CompletableFuture<T> {
-  private final IoLoop loop;
+sealed class CallFuture<T> extends CompletableFuture<T> permits GrantFuture {
+  final IoLoop loop;
   private final Scope scope;
   private final Tracer.Span span;
   private final Consumer<T> undo;
@@ -41,12 +41,16 @@ final class CallFuture<T> extends CompletableFuture<T> {
     }
 
     try {
-      T value = convert.apply(response);
-      if (!super.complete(value) && undo != null) {
-        loop.execute(() -> undo.accept(value));
-      }
+      deliver(convert.apply(response));
     } catch (Throwable undecodable) {
       super.completeExceptionally(undecodable);
+    }
+  }
+
+  /** Gives the value back if the future has ended without it. Several threads may deliver the same value. */
+  void deliver(T value) {
+    if (!super.complete(value) && undo != null && (isCompletedExceptionally() || super.join() != value)) {
+      loop.execute(() -> undo.accept(value));
     }
   }
 

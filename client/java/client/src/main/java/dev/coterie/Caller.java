@@ -8,8 +8,8 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * The border between the application's threads and the I/O thread. {@code request}, {@code run} and {@code claim}
- * return the application's futures. The methods that take a {@link Scope} are steps on the I/O thread.
+ * The border between the application's threads and the I/O thread. {@code request}, {@code run}, {@code claim} and
+ * {@code grant} return the application's futures. The methods that take a {@link Scope} are steps on the I/O thread.
  */
 final class Caller {
   final IoLoop loop;
@@ -18,14 +18,21 @@ final class Caller {
   final LossLog losses;
   final long timeoutMs;
   private final Tracer tracer;
+  private final Function<Class<?>, Codec<?>> jsonCodecs;
 
-  Caller(Transport transport, long timeoutMs, Tracer tracer) {
+  Caller(Transport transport, long timeoutMs, Tracer tracer, Function<Class<?>, Codec<?>> jsonCodecs) {
     this.loop = transport.loop;
     this.transport = transport;
     this.timeoutMs = timeoutMs;
     this.tracer = tracer;
+    this.jsonCodecs = jsonCodecs;
     supervisor = new Supervisor(loop);
     losses = new LossLog(loop);
+  }
+
+  @SuppressWarnings("unchecked")
+  <T> Codec<T> json(Class<T> type) {
+    return (Codec<T>) jsonCodecs.apply(Arguments.required("type", type));
   }
 
   <R> CompletableFuture<R> call(Scope scope, Route<R> route, MessageLite.Builder request) {
@@ -76,9 +83,15 @@ final class Caller {
     return new CallFuture<T>(loop, startSpan(traced), null).start(steps, convert);
   }
 
+  /** Runs steps that hold a claim until they end. An interrupt in {@code get} cancels them. */
+  <T> CompletableFuture<T> claim(Function<Scope, CompletableFuture<T>> steps) {
+    return new CallFuture<T>(loop, null, result -> {}).start(steps, Function.identity());
+  }
+
   /** Runs steps whose result must be given back, on the I/O thread, if the application does not get it. */
-  <T> CompletableFuture<T> claim(Route<?> traced, Function<Scope, CompletableFuture<T>> steps, Consumer<T> undo) {
-    return new CallFuture<>(loop, startSpan(traced), undo).start(steps, Function.identity());
+  <T> CompletableFuture<T> grant(
+      Route<?> traced, String name, Function<Scope, CompletableFuture<T>> steps, Consumer<T> undo) {
+    return new GrantFuture<>(loop, startSpan(traced), name, undo).start(steps, Function.identity());
   }
 
   private Tracer.Span startSpan(Route<?> route) {

@@ -18,6 +18,7 @@ public final class Cancellation {
   private static final ThreadLocal<Cancellation> CURRENT = new ThreadLocal<>();
 
   private final List<AutoCloseable> actions = new ArrayList<>();
+  private final Cancellation outer = CURRENT.get();
   private boolean isCancelled;
 
   private Cancellation() {}
@@ -33,6 +34,15 @@ public final class Cancellation {
       throw new IllegalStateException("this thread has no run; call it in the work or the handler, and pass it on");
     }
     return current;
+  }
+
+  /** Returns whether this thread's run, or a run around it, must end. Outside a run it returns false. */
+  public static boolean isCurrentCancelled() {
+    Cancellation run = CURRENT.get();
+    while (run != null && !run.isCancelled()) {
+      run = run.outer;
+    }
+    return run != null;
   }
 
   /** Returns whether the run has ended or must end. */
@@ -79,7 +89,6 @@ public final class Cancellation {
   /** Gives a run its cancellation. Only a framework that runs work on its own threads needs it. */
   public static final class Source implements AutoCloseable {
     private final Cancellation cancellation = new Cancellation();
-    private final Cancellation outer = CURRENT.get();
     final Thread thread = Thread.currentThread();
     private CompletableFuture<Void> performed;
 
@@ -99,7 +108,7 @@ public final class Cancellation {
     /** Ends the run, on its own thread, and waits for its actions. */
     @Override
     public void close() {
-      CURRENT.set(outer);
+      CURRENT.set(cancellation.outer);
       (cancellation.fire() ? cancellation.performAll(Runnable::run) : performed()).join();
     }
 

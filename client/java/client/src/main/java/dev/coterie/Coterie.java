@@ -3,6 +3,7 @@ package dev.coterie;
 import dev.coterie.internal.Wire;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 
 /**
  * A client of one sidecar. It connects in the background and reconnects by itself. It is safe for concurrent use, and
@@ -70,6 +71,11 @@ public final class Coterie implements AutoCloseable {
     return handles.get(() -> new DistributedSemaphore(lock, permits), DistributedSemaphore.class, name, permits);
   }
 
+  /** Returns the JSON codec that producers, consumers and workers use for a class. See {@link Builder#json}. */
+  public <T> Codec<T> json(Class<T> type) {
+    return caller.json(type);
+  }
+
   /** Returns the listings of groups, maps, locks and queues. */
   public Catalog catalog() {
     return new Catalog(caller, "");
@@ -95,6 +101,7 @@ public final class Coterie implements AutoCloseable {
     private String token = System.getenv().getOrDefault("COTERIE_TOKEN", "").strip();
     private long timeoutMs = 5_000;
     private Tracer tracer;
+    private Function<Class<?>, Codec<?>> jsonCodecs = Codec::json;
 
     private Builder() {}
 
@@ -122,15 +129,25 @@ public final class Coterie implements AutoCloseable {
       return this;
     }
 
+    /**
+     * Replaces {@link Codec#json} wherever a handle names classes, for example with the application's Jackson mapper.
+     * The function returns a codec of the given class. Equal codecs lead to the same handle.
+     */
+    public Builder json(Function<Class<?>, Codec<?>> codecs) {
+      jsonCodecs = Arguments.required("codecs", codecs);
+      return this;
+    }
+
     /** Returns the client, without waiting for the sidecar. */
     public Coterie connect() {
-      if (!token.matches("\\p{Print}*")) {
-        throw new IllegalArgumentException("token: is not one line of ASCII; pass the sidecar's API token");
+      if (!token.matches("[\\t\\P{Cntrl}]*")) {
+        throw new IllegalArgumentException("token: has a control character; pass the sidecar's API token");
       }
       Endpoint address = endpoint == null ? Endpoint.fromEnvironment(System.getenv()) : endpoint;
+      Wire.getDescriptor(); // Loading it later would stall the I/O thread, with its timeouts and renewals.
       var transport = new Transport(new IoLoop(), address, token);
       transport.loop.execute(transport::connect);
-      return new Coterie(new Caller(transport, timeoutMs, tracer));
+      return new Coterie(new Caller(transport, timeoutMs, tracer, jsonCodecs));
     }
   }
 }

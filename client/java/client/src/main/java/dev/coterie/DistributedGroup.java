@@ -18,6 +18,7 @@ public final class DistributedGroup {
   final GroupView view;
   /** The members that have joined through this handle. */
   final Set<Membership> memberships = ConcurrentHashMap.newKeySet();
+  final DirectJoins joins = new DirectJoins(this);
   private final String name;
   private final Election election;
   private final TaskService tasks = new TaskService(this);
@@ -60,16 +61,18 @@ public final class DistributedGroup {
   /** Joins with options. A cancelled join leaves no member behind. */
   public CompletableFuture<LocalMember> join(JoinOptions options) {
     Arguments.required("options", options);
-    return caller.claim(Route.JOIN,
-        scope -> Membership.join(scope, this, options).thenCompose(
-            joined -> view.catchUp(scope, joined.id(), true).thenApply(ignored -> new LocalMember(joined))),
-        LocalMember::abandon);
+    return joins.start(Route.JOIN, (scope, joined) -> Membership.join(scope, this, options).thenCompose(member -> {
+      joined.complete(member);
+      return view.catchUp(scope, member.id(), true).thenApply(ignored -> new LocalMember(member));
+    }));
   }
 
-  /** Removes the members of this handle's joins. It ends neither {@link Election#lead} nor {@link #ownShards}. */
+  /**
+   * Removes the members of this handle's earlier joins, also of those that have not completed yet. It ends neither
+   * {@link Election#lead} nor {@link #ownShards}.
+   */
   public CompletableFuture<Void> leave() {
-    return CompletableFuture.allOf(memberships.stream().filter(member -> !member.isManaged)
-        .map(member -> new LocalMember(member).leave()).toArray(CompletableFuture[]::new));
+    return joins.leaveAll();
   }
 
   /**
@@ -178,7 +181,7 @@ public final class DistributedGroup {
         shards -> subscription.deliver(() -> listener.accept(Shards.of(shards)))).start(subscription));
   }
 
-  /** Returns the group's task queues. They need a group that exists. */
+  /** Returns the group's task queues. Producers need a group that exists, and consumers wait for it. */
   public TaskService tasks() {
     return tasks;
   }

@@ -18,10 +18,11 @@ import java.util.concurrent.CompletableFuture;
 public final class DistributedLock {
   final Caller caller;
   final String partitionGroup;
+  final LockOverflow overflow;
+  final LockClaim<LockGuard> whole = new LockClaim<>(this, 0, 0, LockGuard::new);
   private final Handles handles;
   private final String name;
   private final FencedLock view = new FencedLock(this);
-  private final LockClaim<LockGuard> whole = new LockClaim<>(this, 0, 0, LockGuard::new);
   private final LockClaim<Lease> reader = new LockClaim<>(this, 1, 0, Lease::new);
 
   private DistributedLock(Caller caller, Handles handles, String name, String partitionGroup) {
@@ -29,6 +30,7 @@ public final class DistributedLock {
     this.handles = handles;
     this.name = name;
     this.partitionGroup = partitionGroup;
+    overflow = new LockOverflow(caller.loop);
   }
 
   static DistributedLock of(Caller caller, Handles handles, String name, String partitionGroup) {
@@ -59,7 +61,10 @@ public final class DistributedLock {
     return caller.request(Route.GET_LOCK, request, LockInfo::of);
   }
 
-  /** Waits for the lock without a time limit. Cancelling withdraws the request, and releases a grant in flight. */
+  /**
+   * Waits for the lock without a time limit. Cancelling withdraws the request, and releases a grant in flight. After a
+   * {@code get} that timed out, a grant that nobody collects within 5 s is released, and the future fails.
+   */
   public CompletableFuture<LockGuard> acquire() {
     return whole.acquire();
   }
@@ -69,7 +74,7 @@ public final class DistributedLock {
     return tryAcquire(Duration.ZERO);
   }
 
-  /** Acquires the lock if it is granted within the wait. */
+  /** Acquires the lock if it is granted within the wait. Without a sidecar, it fails at the end of the wait. */
   public CompletableFuture<Optional<LockGuard>> tryAcquire(Duration wait) {
     return whole.tryAcquire(wait);
   }

@@ -54,7 +54,7 @@ public final class Election {
   public <T> CompletableFuture<T> lead(JoinOptions options, LeaderWork<T> work) {
     Arguments.required("options", options);
     Arguments.required("work", work);
-    return group.caller.claim(null, scope -> new Leading<>(scope, group, work).asNewMembers(options), result -> {});
+    return group.caller.claim(scope -> new Leading<>(scope, group, work).asNewMembers(options));
   }
 
   /** Returns the term if a member of this client may act as leader at this moment. See {@link LocalMember#guard}. */

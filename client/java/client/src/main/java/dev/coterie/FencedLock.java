@@ -6,6 +6,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
@@ -18,6 +19,10 @@ import java.util.concurrent.locks.Lock;
 public final class FencedLock implements Lock {
   /** A hold keeps its handle alive, so the name leads to the same instance until the last unlock. */
   private static final Map<Owner, Hold> HOLDS = new ConcurrentHashMap<>();
+  /** The sidecar ends a wait itself, and its response needs this time. */
+  private static final long RESPONSE_MS = 250;
+  /** Even a free lock needs a replicated write, so a short wait has the client's timeout divided by this. */
+  private static final long TIMEOUT_DIVISOR = 5;
 
   private final DistributedLock lock;
 
@@ -44,16 +49,29 @@ public final class FencedLock implements Lock {
     }
   }
 
+  /** Takes the lock if it is free. Without a sidecar, it logs a warning and returns false. */
   @Override
   public boolean tryLock() {
-    return reenter() || enter(Futures.await(lock.tryAcquire()));
+    try {
+      return reenter() || enter(Futures.await(request(0)));
+    } catch (CoterieException error) {
+      return falseIfUnreachable(error);
+    }
   }
 
+  /**
+   * Takes the lock if it is granted in time. If the sidecar is missing or silent, it logs a warning and returns false.
+   * A sidecar that is connected has at least a fifth of the client's timeout to respond.
+   */
   @Override
   public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
     Duration wait = Duration.ofNanos(Arguments.required("unit", unit).toNanos(Math.max(time, 0)));
     checkInterrupt();
-    return reenter() || enter(awaitInterruptibly(lock.tryAcquire(wait)));
+    try {
+      return reenter() || enter(awaitInterruptibly(request(Arguments.cappedMillis("time", wait))));
+    } catch (CoterieException error) {
+      return falseIfUnreachable(error);
+    }
   }
 
   @Override
@@ -89,6 +107,29 @@ public final class FencedLock implements Lock {
     return hold().guard();
   }
 
+  private CompletableFuture<Optional<LockGuard>> request(long waitMs) {
+    Caller caller = lock.caller;
+    CompletableFuture<Optional<LockGuard>> claim = lock.whole.tryAcquire(waitMs, false);
+    if (waitMs > 0) {
+      long limitMs = Math.max(waitMs + RESPONSE_MS, caller.timeoutMs / TIMEOUT_DIVISOR);
+      caller.loop.execute(() -> {
+        Future<?> timer = caller.loop.schedule(limitMs,
+            () -> claim.completeExceptionally(caller.transport.endpoint.unreachable("it has not responded in time")));
+        claim.whenComplete((granted, error) -> timer.cancel(false));
+      });
+    }
+    return claim;
+  }
+
+  private boolean falseIfUnreachable(CoterieException error) {
+    if (!error.is("unreachable") || Errors.isClosed(error)) {
+      throw error;
+    }
+    String cause = LogText.quoted(error.detail());
+    Errors.warn("tryLock failed lock=" + LogText.quoted(lock.name()) + " cause=" + cause, null);
+    return false;
+  }
+
   private Owner owner() {
     return new Owner(lock, Thread.currentThread());
   }
@@ -96,7 +137,7 @@ public final class FencedLock implements Lock {
   private Hold hold() {
     Hold hold = HOLDS.get(owner());
     if (hold == null) {
-      throw new IllegalMonitorStateException("this thread does not hold the lock \"" + lock.name() + "\"");
+      throw new IllegalMonitorStateException("this thread does not own the lock \"" + lock.name() + "\"");
     }
     return hold;
   }

@@ -15,8 +15,10 @@ import io.netty.handler.codec.http2.Http2Exception;
 import io.netty.handler.codec.http2.Http2Headers;
 import io.netty.handler.codec.http2.Http2Settings;
 import io.netty.handler.codec.http2.Http2Stream;
+import io.netty.util.AsciiString;
 import java.net.InetSocketAddress;
 import java.net.SocketAddress;
+import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -118,7 +120,7 @@ final class GrpcConnection extends Http2EventAdapter {
         .path("/coterie.v1." + call.method).add("content-type", "application/grpc").add("te", "trailers");
     call.metadata.forEach(headers::add);
     if (!token.isEmpty()) {
-      headers.add("authorization", "Bearer " + token);
+      headers.add("authorization", new AsciiString("Bearer " + token, StandardCharsets.UTF_8));
     }
 
     int id = nextStreamId;

@@ -22,10 +22,7 @@ final class JoinLoop {
   <T> CompletableFuture<T> run(JoinOptions options, Function<Membership, CompletableFuture<T>> use) {
     return loop.repeat(scope, error -> error == memberEnded, () -> Membership.join(scope, group, options)
         .exceptionallyCompose(this::retryAfter)
-        .thenCompose(member -> {
-          member.isManaged = true;
-          return Futures.andFinally(use.apply(member), () -> member.leave(new Scope()));
-        }));
+        .thenCompose(member -> Futures.andFinally(use.apply(member), () -> member.leave(new Scope()))));
   }
 
   /** Asks for the next membership, or fails with the error if that cannot help. */

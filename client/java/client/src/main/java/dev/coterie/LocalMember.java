@@ -62,7 +62,7 @@ public final class LocalMember extends GroupMember implements AutoCloseable {
   /** Works as {@link Election#lead} does, but stays a member, and fails with {@code member_unknown} if that ends. */
   public <T> CompletableFuture<T> lead(LeaderWork<T> work) {
     Arguments.required("work", work);
-    return group.caller.claim(null, scope -> new Leading<>(scope, group, work).as(membership), result -> {});
+    return group.caller.claim(scope -> new Leading<>(scope, group, work).as(membership));
   }
 
   /** Gives up a term at once, unless it has not begun. The member moves to the end of the election order. */

@@ -6,6 +6,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BiFunction;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 
 /** Requests a part of a lock. As on the wire, 0 means all. */
 record LockClaim<L extends Lease>(
@@ -14,22 +15,31 @@ record LockClaim<L extends Lease>(
   CompletableFuture<L> acquire() {
     Caller caller = lock.caller;
     Predicate<Throwable> retries = error -> isRequestGone(error) || Errors.hasCode(error, "lock_held");
-    return caller.claim(Route.ACQUIRE,
-        scope -> caller.loop.repeat(scope, retries, () -> request(scope, Arguments.DURATION_MAX.toMillis(), 0)),
+    long waitMs = Arguments.DURATION_MAX.toMillis();
+    return caller.grant(Route.ACQUIRE, lock.name(), scope -> caller.loop.repeat(scope, retries,
+        () -> lock.overflow.send(scope, Deadline.now().plus(waitMs), () -> request(scope, waitMs, 0, null))),
         Lease::giveBack);
   }
 
   CompletableFuture<Optional<L>> tryAcquire(Duration wait) {
-    Caller caller = lock.caller;
     long waitMs = Arguments.cappedMillis("wait", wait);
-    return caller.claim(Route.ACQUIRE, scope -> {
+    return tryAcquire(waitMs, waitMs == 0);
+  }
+
+  /** With {@code awaitsSidecar}, a missing sidecar has the client's timeout to return, as in any call. */
+  CompletableFuture<Optional<L>> tryAcquire(long waitMs, boolean awaitsSidecar) {
+    Caller caller = lock.caller;
+    return caller.grant(Route.ACQUIRE, lock.name(), scope -> {
       // A deadline rounds down, and a wait must not end early.
       Deadline waitEnd = Deadline.now().plus(waitMs == 0 ? 0 : waitMs + 1);
       Deadline callEnd = waitEnd.plus(caller.timeoutMs);
       Predicate<Throwable> retries =
           error -> isRequestGone(error) ? !callEnd.isPast() : Errors.hasCode(error, "lock_held") && !waitEnd.isPast();
-      return Futures.emptyOn("lock_held", caller.loop.repeat(scope, retries,
-          () -> request(scope, Math.min(waitMs, waitEnd.remainingMs()), Math.max(1, callEnd.remainingMs()))));
+
+      Supplier<CompletableFuture<L>> attempt = () -> request(scope, Math.min(waitMs, waitEnd.remainingMs()),
+          Math.max(1, callEnd.remainingMs()), awaitsSidecar ? null : waitEnd);
+      return Futures.emptyOn(
+          "lock_held", caller.loop.repeat(scope, retries, () -> lock.overflow.send(scope, waitEnd, attempt)));
     }, granted -> granted.ifPresent(Lease::giveBack));
   }
 
@@ -38,10 +48,11 @@ record LockClaim<L extends Lease>(
     return Errors.hasCode(error, "token_unknown", "session_unknown", "expired");
   }
 
-  private CompletableFuture<L> request(Scope scope, long waitMs, long timeoutMs) {
+  private CompletableFuture<L> request(Scope scope, long waitMs, long timeoutMs, Deadline connectBy) {
     var request = Wire.AcquireRequest.newBuilder().setLock(lock.name()).setPartitionGroup(lock.partitionGroup)
         .setPermits(permits).setOf(of).setWaitMs(waitMs).setTtlMs(Lease.TTL_MS).setEndsWithStream(true);
     var call = new Call<>(lock.caller.transport, scope, Route.ACQUIRE, request.build());
+    call.connectBy = connectBy;
     call.undo = grant -> new Lease(lock, grant).giveBack();
 
     Deadline sent = Deadline.now();

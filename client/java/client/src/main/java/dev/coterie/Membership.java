@@ -28,8 +28,6 @@ final class Membership extends GrpcCall {
   final Conditions changes = new Conditions();
   /** Completes away from the I/O thread. */
   final CompletableFuture<Void> reportedEnd = new CompletableFuture<>();
-  /** Whether a call of {@code lead} or {@code ownShards} decides when it leaves. */
-  volatile boolean isManaged;
   /** Why the sidecar keeps the member from being elected, or empty. */
   volatile String suspension = "";
   /** The last term whose work was cancelled. No work starts in it again. */

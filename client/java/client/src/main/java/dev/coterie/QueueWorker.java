@@ -22,7 +22,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>While cancelled handlers take all slots, the stream is closed, so that no task waits behind them.
  */
-final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
+final class QueueWorker<T, R> extends ConsumerStream {
   /** The sidecar completes a drain even if its confirmation is late. */
   private static final long DRAIN_TIMEOUT_MS = 1_000;
 
@@ -43,7 +43,7 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
   private boolean isStopping;
 
   QueueWorker(Topic<T, R> queue, HandlerOptions options, TaskHandler<T, R> handler, long confirmTimeoutMs) {
-    super(queue.caller().transport, Route.CONSUME);
+    super(queue);
     this.queue = queue;
     this.options = options;
     this.handler = handler;
@@ -86,13 +86,12 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
   }
 
   @Override
-  void onBreak(Throwable error) {
+  void onConsumerEnded(Throwable error) {
     if (!Errors.isTemporary(error) && !Errors.isClosed(error)) {
       caller.loop.warn("worker failed group=" + LogText.quoted(queue.groupName())
           + " queue=" + LogText.quoted(queue.name()), error);
     }
     running.forEach(attempt -> attempt.lose(LossLog.causeOfEnd("consumer", error)));
-    super.onBreak(error);
     abandonTasks();
   }
 

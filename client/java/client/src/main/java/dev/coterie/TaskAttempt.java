@@ -4,6 +4,8 @@ import com.google.protobuf.ByteString;
 import dev.coterie.internal.Wire;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.function.Supplier;
 
 /** Starts, runs and settles one task of a worker. A lost task is settled too, because that frees its credit. */
@@ -102,11 +104,21 @@ final class TaskAttempt<T, R> {
       throw new PermanentException(undecodable.detail(), undecodable);
     }
 
-    R reply = handler.handle(job);
+    R reply = awaited(handler.handle(job));
     try {
       return reply == null ? null : Values.encode("reply", queue.replies(), reply);
     } catch (IllegalArgumentException unencodable) {
       throw new PermanentException(unencodable.getMessage(), unencodable);
+    }
+  }
+
+  /** With {@code Object} as its reply type, a lambda that ends in a put returns the put's future. */
+  @SuppressWarnings("unchecked")
+  private R awaited(R reply) throws Exception {
+    try {
+      return reply instanceof Future<?> pending ? (R) pending.get() : reply;
+    } catch (ExecutionException failed) {
+      throw failed.getCause() instanceof Exception cause ? cause : failed;
     }
   }
 

@@ -30,12 +30,12 @@ public final class TaskConsumer<T, R> {
 
   /**
    * Registers a consumer, and calls the listener with each task. If the listener throws, the task is requeued. When the
-   * subscription is closed or its connection breaks, unsettled tasks are delivered again. It ends with the group.
+   * subscription is closed or its connection breaks, unsettled tasks are delivered again. It waits for a group that
+   * does not exist yet, and ends when the group is deleted.
    */
   public Subscription onTask(Consumer<Task<T, R>> listener) {
     Arguments.required("listener", listener);
-    Caller caller = queue.caller();
-    return Subscription.start(caller.loop, subscription -> new ResumingStream<>(caller.transport, Route.CONSUME) {
+    return Subscription.start(queue.caller().loop, subscription -> new ConsumerStream(queue) {
       private volatile long breaks;
 
       @Override
@@ -54,12 +54,11 @@ public final class TaskConsumer<T, R> {
       }
 
       @Override
-      void onBreak(Throwable error) {
+      void onConsumerEnded(Throwable error) {
         breaks++;
-        if (wasOpen() && Errors.hasCode(error, "group_unknown")) {
+        if (Errors.hasCode(error, "group_unknown")) {
           done.complete(null);
         }
-        super.onBreak(error);
       }
     }.start(subscription));
   }

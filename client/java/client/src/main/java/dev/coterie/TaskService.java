@@ -15,7 +15,7 @@ public final class TaskService {
 
   /** Returns the producer of a queue with JSON values and replies, as the workers of the other SDKs have. */
   public <T, R> TaskProducer<T, R> producer(String name, Class<T> values, Class<R> replies) {
-    return producer(name, Codec.json(values), Codec.json(replies));
+    return producer(name, group.caller.json(values), group.caller.json(replies));
   }
 
   /** Returns the producer of a queue, with codecs for its values and replies. */
@@ -31,7 +31,7 @@ public final class TaskService {
 
   /** Returns the consumer of a queue with JSON values and replies, as the workers of the other SDKs have. */
   public <T, R> TaskConsumer<T, R> consumer(String name, Class<T> values, Class<R> replies) {
-    return consumer(name, Codec.json(values), Codec.json(replies));
+    return consumer(name, group.caller.json(values), group.caller.json(replies));
   }
 
   /** Returns the consumer of a queue, with codecs for its values and replies. */

@@ -26,7 +26,7 @@ public final class Worker implements AutoCloseable {
     });
   }
 
-  /** Completes when the worker has stopped. It fails if a queue does, as with {@code group_unknown}. */
+  /** Completes when the worker has stopped. It fails if a queue does, as when the group is deleted. */
   public CompletableFuture<Void> ended() {
     return ended.copy();
   }
@@ -90,7 +90,7 @@ public final class Worker implements AutoCloseable {
 
     /** Registers a handler with JSON values and replies, as the workers of the other SDKs have. */
     public <T, R> Builder handle(String queue, Class<T> values, Class<R> replies, TaskHandler<T, R> handler) {
-      return handle(queue, Codec.json(values), Codec.json(replies), handler);
+      return handle(queue, group.caller.json(values), group.caller.json(replies), handler);
     }
 
     /** Registers a handler with codecs. A value or a reply that they reject makes the task a dead letter. */
@@ -110,7 +110,7 @@ public final class Worker implements AutoCloseable {
       return this;
     }
 
-    /** Starts to consume the queues. */
+    /** Starts to consume the queues. The worker waits for a group that does not exist yet. */
     public Worker start() {
       if (handlers.isEmpty()) {
         throw new IllegalStateException("the worker has no handler; call handle before start");

@@ -1,6 +1,7 @@
 package dev.coterie;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -85,6 +86,33 @@ class CancellationTest extends SidecarFixture {
 
     awaitEquals(0L, () -> lockState().token());
     awaitEquals(List.of(), this::memberIds);
+  }
+
+  @Test
+  void the_cancellation_of_an_outer_run_shows_in_an_inner_one() {
+    var outer = new Cancellation.Source();
+    var inner = new Cancellation.Source();
+    try (outer; inner) {
+      assertFalse(Cancellation.isCurrentCancelled());
+      outer.cancel(Runnable::run);
+      assertTrue(Thread.interrupted());
+      assertTrue(Cancellation.isCurrentCancelled());
+    }
+    assertFalse(Cancellation.isCurrentCancelled());
+  }
+
+  @Test
+  void a_leave_covers_the_joins_before_it_and_none_after_it() throws Exception {
+    CompletableFuture<LocalMember> earlier = group.join();
+    CompletableFuture<LocalMember> entering = group.barrier(10).enter();
+    CompletableFuture<Void> left = group.leave();
+    LocalMember later = group.join().get();
+
+    left.get();
+
+    assertEquals(List.of(later.id()), memberIds());
+    earlier.get().ended().get();
+    assertFails("member_unknown", entering);
   }
 
   @Test

@@ -11,6 +11,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 class ClientTest extends SidecarFixture {
@@ -105,6 +106,26 @@ class ClientTest extends SidecarFixture {
       assertEquals(CoterieException.Retry.NEVER, error.retry());
     }
     assertThrows(CoterieException.class, group.members()::size);
+  }
+
+  @Test
+  void closing_watches_with_unread_events_costs_no_lock() throws Exception {
+    DistributedMap<String> map = client.getMap(name);
+    map.put("key", "").get();
+    LockGuard guard = client.getLock(name).acquire().get();
+    var mayRead = new CompletableFuture<Void>();
+    var watches = Stream.generate(() -> map.watch("", event -> mayRead.join())).limit(300).toList();
+    watches.forEach(watch -> watch.ready().join());
+    var puts = Stream.generate(() -> map.put("key", "x".repeat(1_000))).limit(100).toList();
+    puts.get(0).get();
+
+    watches.forEach(Subscription::close);
+    mayRead.complete(null);
+    watches.forEach(watch -> watch.ended().join());
+    puts.forEach(CompletableFuture::join);
+
+    assertEquals(guard.token(), lockState().token());
+    guard.close();
   }
 
   @Test

@@ -7,6 +7,10 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.lang.ref.WeakReference;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
@@ -15,6 +19,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
 
 class LockViewTest extends SidecarFixture {
   private FencedLock lock;
@@ -154,6 +159,46 @@ class LockViewTest extends SidecarFixture {
     sidecar.returnLock(name);
     lock.lock();
     assertTrue(lock.guard().token() > taken);
+  }
+
+  @Test
+  void more_threads_can_wait_than_the_cluster_queues() throws Exception {
+    int queueLength = 1_000;
+    rival.lock();
+    var threads = Stream.generate(() -> Background.start(() -> {
+      lock.lock();
+      lock.unlock();
+      return true;
+    })).limit(queueLength + 100).toList();
+    awaitEquals(queueLength, () -> lockState().waiting());
+
+    assertFalse(lock.tryLock(100, TimeUnit.MILLISECONDS));
+    rival.unlock();
+
+    for (Background<Boolean> thread : threads) {
+      assertTrue(thread.result());
+    }
+  }
+
+  @Test
+  void without_a_sidecar_a_try_ends_with_its_own_time(@TempDir Path directory) throws Exception {
+    String endpoint = "unix:" + directory.resolve("missing.sock");
+    try (Coterie lonely = Coterie.builder().endpoint(endpoint).timeout(Duration.ofDays(1)).connect()) {
+      assertFalse(lonely.getLock(name).asLock().tryLock());
+      assertFails("unreachable", lonely.getSemaphore(name, 2).tryAcquire(1, Duration.ofMillis(100)));
+
+      long start = System.nanoTime();
+      assertFalse(lonely.getLock(name).asLock().tryLock(200, TimeUnit.MILLISECONDS));
+      assertTrue(System.nanoTime() - start >= TimeUnit.MILLISECONDS.toNanos(200));
+    }
+  }
+
+  @Test
+  void try_lock_gives_up_on_a_silent_sidecar() throws Exception {
+    try (var silent = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
+        Coterie lonely = Coterie.connect("http://127.0.0.1:" + silent.getLocalPort())) {
+      assertFalse(lonely.getLock(name).asLock().tryLock(100, TimeUnit.MILLISECONDS));
+    }
   }
 
   @Test

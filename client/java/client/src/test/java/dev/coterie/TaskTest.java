@@ -184,6 +184,29 @@ class TaskTest extends SidecarFixture {
   }
 
   @Test
+  void a_consumer_and_a_worker_may_start_before_their_group_exists() throws Exception {
+    DistributedGroup late = client.getGroup(name + "-late");
+    Worker worker = late.tasks().worker().handle("print", job -> "printed").start();
+    late.tasks().consumer("mail").onTask(task -> task.reply("sent")).ready().get();
+
+    late.create(GroupConfig.defaults().withMaxMembers(3)).get();
+
+    assertEquals("sent", late.tasks().producer("mail").submit("").get());
+    assertEquals("printed", late.tasks().producer("print").submit("").get());
+    worker.close();
+  }
+
+  @Test
+  void a_handler_may_return_its_put() throws Exception {
+    DistributedMap<String> map = client.getMap(name);
+    group.tasks().worker().handle("store", String.class, Object.class, job -> map.put("key", job.value())).start();
+
+    long revision = group.tasks().producer("store", String.class, Long.class).submit("tea").get();
+
+    assertEquals(map.get("key").get().orElseThrow().revision(), revision);
+  }
+
+  @Test
   void a_listener_that_throws_requeues_its_task_unless_it_has_settled_it() throws Exception {
     consumer.onTask(task -> {
       if (task.attemptsUsed() > 1) {
