@@ -79,8 +79,12 @@ class JsonCodecTest {
 
   @Test
   void an_anonymous_class_is_written_with_its_fields() throws IOException {
-    assertEquals("[{\"count\":3}]", write(List.of(new Item() {{ count = 3; }})));
-    assertEquals("[1]", write(new ArrayList<Integer>() {{ add(1); }}));
+    assertEquals("[{\"count\":3}]", write(List.of(new Item() {{
+      count = 3;
+    }})));
+    assertEquals("[1]", write(new ArrayList<Integer>() {{
+      add(1);
+    }}));
     assertEquals("{\"name\":\"a\"}", write(new Object() {
       final String name = "a";
     }));
