@@ -58,6 +58,12 @@ func (g *Group) Read(ctx context.Context, consistency Consistency) (GroupInfo, e
 	return g.info(g.client.groups.Get(ctx, request))
 }
 
+// Configure changes the group's configuration. Fields with their zero value keep the present setting.
+func (g *Group) Configure(ctx context.Context, config GroupConfig) (GroupInfo, error) {
+	request := &wire.ConfigureGroupRequest{Group: g.name, PartitionGroup: g.partitionGroup, Config: config.wire()}
+	return g.info(g.client.groups.Configure(ctx, request))
+}
+
 // StepDown asks the leader to release leadership. The next member is elected once the leader has released or the
 // group's release timeout has passed. Watchers see the reason in [Releasing]; an empty reason becomes "requested".
 func (g *Group) StepDown(ctx context.Context, reason string) (GroupInfo, error) {
@@ -84,6 +90,18 @@ func (g *Group) SetCandidate(ctx context.Context, member MemberID, candidate boo
 		Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Candidate: candidate,
 	}
 	changed, err := g.client.groups.SetCandidate(ctx, request)
+	if err != nil {
+		return MemberInfo{}, err
+	}
+	return memberInfo(changed), nil
+}
+
+// SetMetadata replaces all metadata of a member.
+func (g *Group) SetMetadata(ctx context.Context, member MemberID, metadata map[string]string) (MemberInfo, error) {
+	request := &wire.SetMetadataRequest{
+		Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Metadata: metadata,
+	}
+	changed, err := g.client.groups.SetMetadata(ctx, request)
 	if err != nil {
 		return MemberInfo{}, err
 	}

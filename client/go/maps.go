@@ -187,6 +187,14 @@ func (m *Map) delete(ctx context.Context, key string, revision Revision) error {
 	return err
 }
 
+// Drop deletes the map with all its entries, and ends its watches. It succeeds if the map does not exist. Only a drop
+// without a fence also forgets the fences that the map has seen.
+func (m *Map) Drop(ctx context.Context) error {
+	request := &wire.DropMapRequest{Map: m.name, PartitionGroup: m.partitionGroup, Fence: m.fence.wire()}
+	_, err := m.client.maps.Drop(ctx, request)
+	return err
+}
+
 // List yields the entries whose keys start with prefix, in key order. An empty prefix lists all entries.
 //
 // Each page is a separate linearizable read, so later entries may reflect concurrent changes. The list ends after an

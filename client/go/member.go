@@ -169,6 +169,11 @@ func (m *Member) ID() MemberID { return m.info.ID }
 // Info returns the member's details at the time of the join.
 func (m *Member) Info() MemberInfo { return m.info }
 
+// SetMetadata replaces all metadata of this member, and returns its new details.
+func (m *Member) SetMetadata(ctx context.Context, metadata map[string]string) (MemberInfo, error) {
+	return m.group.SetMetadata(ctx, m.info.ID, metadata)
+}
+
 // Group returns the member's group.
 func (m *Member) Group() *Group { return m.group }
 

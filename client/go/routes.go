@@ -86,6 +86,9 @@ func (r route) resultField() protowire.Number {
 
 // routes has every unary method that this package calls.
 var routes = map[string]route{
+	wire.ClusterInfo_Status_FullMethodName: {0, signals},
+
+	wire.Groups_Configure_FullMethodName:      {36, writes},
 	wire.Groups_Create_FullMethodName:         {34, writes},
 	wire.Groups_Delete_FullMethodName:         {37, writes},
 	wire.Groups_Evict_FullMethodName:          {46, writes},
@@ -94,12 +97,14 @@ var routes = map[string]route{
 	wire.Groups_GetShards_FullMethodName:      {73, reads},
 	wire.Groups_Leave_FullMethodName:          {41, releases},
 	wire.Groups_List_FullMethodName:           {35, reads},
+	wire.Groups_ListTerms_FullMethodName:      {69, reads},
 	wire.Groups_Promote_FullMethodName:        {45, writes},
 	wire.Groups_Release_FullMethodName:        {44, releases},
 	wire.Groups_ReleaseShards_FullMethodName:  {72, releases},
 	wire.Groups_Self_FullMethodName:           {49, renewals},
 	wire.Groups_SelfShards_FullMethodName:     {71, renewals},
 	wire.Groups_SetCandidate_FullMethodName:   {47, writes},
+	wire.Groups_SetMetadata_FullMethodName:    {42, writes},
 	wire.Groups_StepDown_FullMethodName:       {43, writes},
 	wire.Groups_TakeShards_FullMethodName:     {70, releases},
 	wire.Groups_WaitForMembers_FullMethodName: {68, waits},
@@ -114,6 +119,7 @@ var routes = map[string]route{
 	wire.Maps_Add_FullMethodName:           {58, writes},
 	wire.Maps_Create_FullMethodName:        {0, writes},
 	wire.Maps_Delete_FullMethodName:        {10, writes},
+	wire.Maps_Drop_FullMethodName:          {19, writes},
 	wire.Maps_Get_FullMethodName:           {9, reads},
 	wire.Maps_GetFenced_FullMethodName:     {78, reads},
 	wire.Maps_List_FullMethodName:          {11, reads},

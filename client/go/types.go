@@ -215,19 +215,23 @@ func (g GroupInfo) Member(id MemberID) (MemberInfo, bool) {
 }
 
 func groupInfo(group *wire.Group) GroupInfo {
-	members := make([]MemberInfo, 0, len(group.GetMembers()))
-	for _, member := range group.GetMembers() {
-		members = append(members, memberInfo(member))
-	}
 	return GroupInfo{
 		Name:           group.GetName(),
 		Term:           Term(group.GetTerm()),
 		Leader:         MemberID(group.GetLeader()),
 		Releasing:      group.GetReleasing(),
-		Members:        members,
+		Members:        convertAll(group.GetMembers(), memberInfo),
 		Config:         groupConfig(group.GetConfig()),
 		Revision:       Revision(group.GetRevision()),
 		StaleFor:       milliseconds(group.GetStaleMs()),
 		PartitionGroup: group.GetPartitionGroup(),
 	}
+}
+
+func convertAll[W, T any](items []W, convert func(W) T) []T {
+	converted := make([]T, len(items))
+	for at, item := range items {
+		converted[at] = convert(item)
+	}
+	return converted
 }

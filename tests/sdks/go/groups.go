@@ -23,6 +23,15 @@ var groupCalls = table{
 		}
 		return groupResult(c.group().Create(c.timed(), config))
 	},
+	"group.configure": func(c *call) (any, error) {
+		return groupResult(c.group().Configure(c.timed(), coterie.GroupConfig{MaxMembers: c.MaxMembers}))
+	},
+	"group.terms": func(c *call) (any, error) {
+		terms, err := c.group().Terms(c.timed())
+		return each(terms, func(record coterie.TermRecord) object {
+			return object{"term": record.Term, "leader": record.Leader, "cause": record.Cause}
+		}), err
+	},
 	"group.get":       func(c *call) (any, error) { return groupResult(c.group().Get(c.timed())) },
 	"group.delete":    func(c *call) (any, error) { return nil, c.group().Delete(c.timed()) },
 	"group.step_down": func(c *call) (any, error) { return groupResult(c.group().StepDown(c.timed(), orZero(c.Reason))) },
@@ -73,6 +82,10 @@ var groupCalls = table{
 	"member.lead": func(c *call) (result any, err error) {
 		err = c.member().Lead(c.ctx, c.leadersWork(&result))
 		return result, err
+	},
+	"member.set_metadata": func(c *call) (any, error) {
+		info, err := c.member().SetMetadata(c.timed(), c.Metadata)
+		return member(info), err
 	},
 	"member.release": func(c *call) (any, error) { return nil, c.member().Release(c.timed(), c.Term) },
 	"member.leave":   func(c *call) (any, error) { return nil, c.member().Leave(c.timed()) },

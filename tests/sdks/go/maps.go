@@ -39,6 +39,7 @@ var mapCalls = table{
 		_, expiry, err := c.entries().GetWithExpiry(c.timed(), c.Key)
 		return unlessMissing(object{"at_ms": unixMs(expiry.At), "ephemeral": expiry.Ephemeral}, err)
 	},
+	"map.drop": func(c *call) (any, error) { return nil, c.entries().Drop(c.timed()) },
 	"map.put": func(c *call) (any, error) {
 		switch {
 		case c.TTLMs != nil || c.Ephemeral:
