@@ -35,16 +35,18 @@ const (
 // Client is a connection to one sidecar. It connects on first use and reconnects automatically. It is safe for
 // concurrent use, and one client is enough for a whole program.
 type Client struct {
-	endpoint   string
-	connection *grpc.ClientConn
-	ids        clientIDSlots
-	groups     wire.GroupsClient
-	tasks      wire.TasksClient
-	messages   wire.MessagesClient
-	maps       wire.MapsClient
-	locks      wire.LocksClient
-	tracing    atomic.Pointer[Tracer]
-	work       runningWork
+	endpoint    string
+	connection  *grpc.ClientConn
+	ids         clientIDSlots
+	groups      wire.GroupsClient
+	tasks       wire.TasksClient
+	messages    wire.MessagesClient
+	maps        wire.MapsClient
+	locks       wire.LocksClient
+	clusterInfo wire.ClusterInfoClient
+	tracing     atomic.Pointer[Tracer]
+	work        runningWork
+	overflow    overflowPacer
 
 	ordinaryStream  streamPool // for the calls that count against the in-flight limit
 	priorityStreams streamPool // for the others
@@ -92,7 +94,11 @@ func Dial(endpoint string) (*Client, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepAlive, Timeout: keepAlive, PermitWithoutStream: true}),
 	}
 	if token := strings.TrimSpace(os.Getenv("COTERIE_TOKEN")); token != "" {
-		options = append(options, grpc.WithPerRPCCredentials(bearerToken(token)))
+		if strings.ContainsFunc(token, isInvalidInHeader) {
+			const message = "COTERIE_TOKEN: has a control character; set it to the sidecar's API token, on one line"
+			return nil, &Error{Code: ErrEndpointInvalid, Message: message, Retry: RetryNever}
+		}
+		options = append(options, grpc.WithPerRPCCredentials(bearerToken(func() string { return token })))
 	}
 	connection, err := grpc.NewClient(target, options...)
 	if err != nil {
@@ -102,6 +108,7 @@ func Dial(endpoint string) (*Client, error) {
 	client := &Client{
 		endpoint:        endpoint,
 		connection:      connection,
+		overflow:        make(overflowPacer, 1),
 		ordinaryStream:  streamPool{connection: connection},
 		priorityStreams: streamPool{connection: connection, grows: true},
 	}
@@ -111,15 +118,19 @@ func Dial(endpoint string) (*Client, error) {
 	client.messages = wire.NewMessagesClient(routed)
 	client.maps = wire.NewMapsClient(routed)
 	client.locks = wire.NewLocksClient(routed)
+	client.clusterInfo = wire.NewClusterInfoClient(routed)
 	return client, nil
 }
 
-// bearerToken is the API token that a sidecar may require.
-type bearerToken string
+func isInvalidInHeader(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }
+
+// bearerToken returns the API token that a sidecar may require. It is a function, so that printing a client cannot show
+// the token.
+type bearerToken func() string
 
 // GetRequestMetadata returns the authorization header.
 func (t bearerToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{"authorization": "Bearer " + string(t)}, nil
+	return map[string]string{"authorization": "Bearer " + t()}, nil
 }
 
 // RequireTransportSecurity returns false, because the sidecar runs in the same pod.
@@ -128,8 +139,9 @@ func (bearerToken) RequireTransportSecurity() bool { return false }
 // Close closes the connection, which ends the client's memberships and locks. Waiters, consumers, receivers and watches
 // end with [ErrUnreachable].
 //
-// Close first cancels the work of leaders and shard owners, and waits up to 5 s for it to return, so that no successor
-// starts beside it. Work that calls Close itself waits that whole time.
+// Close first cancels the work of leaders and shard owners, and stops the workers. It waits up to 5 s for them to return,
+// and for the holders of locks to release, so that no successor starts beside them. Work that calls Close itself waits
+// that whole time, and so does a program that closes without releasing its locks.
 func (c *Client) Close() error {
 	c.work.stop(defaultTimeout)
 	c.priorityStreams.close() // guards report their loss before the sidecar can grant their locks to others

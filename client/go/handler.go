@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -89,6 +90,8 @@ type queueHandler struct {
 	logger         *slog.Logger
 	confirmTimeout time.Duration
 	handle         func(context.Context, *Task) ([]byte, error)
+	// hasSeenGroup tells a deleted group from one that does not exist yet.
+	hasSeenGroup atomic.Bool
 }
 
 // process starts, runs and settles a task. Once the context ends, the end of the stream returns the task to the queue.

@@ -19,14 +19,15 @@ const (
 
 // lockLease holds a whole lock for a [LockGuard], or a part of one for a [Share].
 type lockLease struct {
-	lock     *Lock
-	stream   *operationStream // the lock ends with it
-	token    Token            // 0 for a share
-	share    uint64           // 0 for a whole lock
-	lifetime context.Context  // ends when the lock is released
-	end      context.CancelFunc
-	lost     chan struct{}
-	tasks    waitGroup
+	lock         *Lock
+	stream       *operationStream // the lock ends with it
+	token        Token            // 0 for a share
+	share        uint64           // 0 for a whole lock
+	lifetime     context.Context  // ends when the lock is released
+	end          context.CancelFunc
+	lost         chan struct{}
+	tasks        waitGroup
+	unblockClose func() // tells [Client.Close] that it need not wait for this holder
 
 	mu     sync.Mutex
 	valid  validity
@@ -36,6 +37,7 @@ type lockLease struct {
 // newLockLease returns the lease of a grant. It is not valid before [lockLease.start].
 func newLockLease(lock *Lock, granted *wire.AcquireResponse, stream *operationStream) *lockLease {
 	lease := &lockLease{lock: lock, stream: stream, token: Token(granted.Token), share: granted.Share, lost: make(chan struct{})}
+	lease.unblockClose = func() {}
 	lease.lifetime, lease.end = context.WithCancel(context.Background())
 	return lease
 }
@@ -47,9 +49,15 @@ func (l *lockLease) start(ctx context.Context, valid validity) error {
 	starting, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 
-	// Validity counts from the request, so little of it is left after a long wait. Renew first.
 	var err error
-	if valid.until.remaining() < lockTTL/2 {
+	if end, ok := l.lock.client.work.begin(func() {}); ok {
+		l.unblockClose = sync.OnceFunc(end)
+	} else {
+		err = clientClosed()
+	}
+
+	// Validity counts from the request, so little of it is left after a long wait. Renew first.
+	if err == nil && valid.until.remaining() < lockTTL/2 {
 		err = l.renew(starting)
 	}
 	if err = cmp.Or(l.Err(), err); err != nil {
@@ -98,6 +106,7 @@ func (l *lockLease) Err() error {
 // It fails with [ErrTokenUnknown] if the lock was already lost: your work may have overlapped with the next holder's.
 // After any other error, the lease expires by itself.
 func (l *lockLease) Release(ctx context.Context) error {
+	defer l.unblockClose()
 	l.markEnded(&Error{Code: ErrTokenUnknown, Message: "the lock was released", Retry: RetryNever})
 	l.end()
 	l.tasks.Wait()
@@ -181,6 +190,7 @@ func (l *lockLease) renewLoop() {
 		return
 	}
 	l.lock.client.logLoss("lock lost", "lock", l.lock.name, "token", l.token, "cause", cause)
+	l.unblockClose()
 
 	// The sidecar may still hold the lease, as an older one does after a broken stream. If this fails, the lease expires.
 	_ = l.sendRelease(l.lifetime)

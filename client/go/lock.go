@@ -29,7 +29,8 @@ func (l *Lock) Create(ctx context.Context, as Replication) (Replication, error) 
 	return replication(created.GetReplication()), err
 }
 
-// Acquire waits for the lock until the context ends. Waiters are served in request order.
+// Acquire waits for the lock until the context ends. Waiters are served in request order. Beyond the 1,000 that a lock
+// queues, they wait in this process for a place.
 //
 // When the context ends, Acquire withdraws the request, releases the lock if it was granted in the meantime, and fails
 // with [ErrLockHeld]. After a broken connection, the request is repeated and goes to the end of the queue.

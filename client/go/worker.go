@@ -3,6 +3,7 @@ package coterie
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -45,14 +46,20 @@ func (g *Group) Worker(options WorkerOptions) *Worker { return &Worker{group: g,
 // cancelled. Their tasks go to other consumers, and so do those that were delivered but not begun. None of them uses an
 // attempt. Run returns once every handler has.
 //
-// If a queue fails permanently, Run stops in the same way and returns the error. That is [ErrGroupUnknown] if the group
-// does not exist or is deleted.
+// Run waits for a group that does not exist yet. If a queue fails permanently, Run stops in the same way and returns the
+// error. That is [ErrGroupUnknown] if the group is deleted, and [ErrUnreachable] if the client is closed.
 func (w *Worker) Run(ctx context.Context) error {
 	if err := w.validate(); err != nil {
 		return err
 	}
 	stopping, stop := context.WithCancel(ctx)
 	defer stop()
+	end, ok := w.group.client.work.begin(stop)
+	if !ok {
+		return clientClosed()
+	}
+	defer end()
+
 	working, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	context.AfterFunc(stopping, func() {
@@ -68,6 +75,10 @@ func (w *Worker) Run(ctx context.Context) error {
 		})
 	}
 	consumers.Wait()
+
+	if ctx.Err() == nil && w.group.client.work.isStopped() {
+		return clientClosed()
+	}
 	return cmp.Or(failures...)
 }
 
@@ -96,9 +107,18 @@ func (w *Worker) validate() error {
 func (h *queueHandler) serve(ctx, stopping context.Context) (err error) {
 	slots := &handlerSlots{taken: make(chan struct{}, h.concurrency)}
 	defer slots.goroutines.Wait()
-	for err == nil && slots.take(stopping, nil) {
+	for backoff := newBackoff(); err == nil && slots.take(stopping, nil); {
 		slots.free()
 		err = h.consume(ctx, stopping, slots)
+
+		if errors.Is(err, ErrGroupUnknown) && !h.hasSeenGroup.Load() {
+			if backoff.attempts == 0 {
+				names := []any{"group", h.queue.group.name, "queue", h.queue.name}
+				cmp.Or(h.logger, slog.Default()).WarnContext(ctx, "coterie worker: waiting for the group", names...)
+			}
+			backoff.wait(stopping)
+			err = nil
+		}
 	}
 	return err
 }
@@ -143,6 +163,8 @@ func (h *queueHandler) consume(ctx, stopping context.Context, slots *handlerSlot
 		if err != nil {
 			return err
 		}
+		h.hasSeenGroup.Store(true)
+
 		// The loop must not wait for a slot, because only reading the stream tells that it has broken.
 		slots.goroutines.Go(func() {
 			if !task.isFromOlderSidecar() {
@@ -159,6 +181,8 @@ func (h *queueHandler) consume(ctx, stopping context.Context, slots *handlerSlot
 			}
 		})
 	}
+
+	h.hasSeenGroup.Store(true)
 	return &Error{Code: ErrGroupUnknown, Message: fmt.Sprintf("the group %q was deleted", h.queue.group.name), Retry: RetryNever}
 }
 

@@ -50,7 +50,7 @@ func (i *clientIDSlots) mint() writeID {
 	chosen := i.free()
 	chosen.minted++
 	chosen.inFlight++
-	return writeID{client: chosen.client, request: i.clock.next(time.Now()), slot: chosen}
+	return writeID{client: chosen.client, request: i.clock.next(wallClock()), slot: chosen}
 }
 
 func (i *clientIDSlots) finish(id writeID) {
@@ -68,7 +68,7 @@ func (i *clientIDSlots) free() *slot {
 			return slot
 		}
 	}
-	i.slots = append(i.slots, &slot{client: i.clock.next(time.Now())})
+	i.slots = append(i.slots, &slot{client: i.clock.next(wallClock())})
 	return i.slots[len(i.slots)-1]
 }
 

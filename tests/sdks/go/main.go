@@ -72,6 +72,10 @@ var clientCalls = table{
 		return keep(connection{client, duration(c.TimeoutMs)}), err
 	},
 	"client.close": func(c *call) (any, error) { return nil, find[connection](c.Handle).client.Close() },
+	"client.status": func(c *call) (any, error) {
+		status, err := c.client().Status(c.timed())
+		return object{"member": status.Member, "state": status.State}, err
+	},
 	"client.groups": func(c *call) (any, error) {
 		return collect(c.client().Groups(c.timed(), coterie.ListOptions{Prefix: c.Prefix}), group)
 	},
