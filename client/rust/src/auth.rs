@@ -9,7 +9,8 @@ use tonic::transport::Channel;
 pub(crate) type AuthChannel = InterceptedService<Channel, BearerToken>;
 
 /// Adds the `authorization` header, if a token is configured, and `traceparent`, if the call is traced.
-#[derive(Clone, Debug)]
+/// It has no `Debug`, which would show the token.
+#[derive(Clone)]
 pub(crate) struct BearerToken(pub(crate) Option<AsciiMetadataValue>);
 
 impl Interceptor for BearerToken {

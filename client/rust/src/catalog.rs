@@ -1,6 +1,7 @@
 //! Lists the groups, maps, locks and queues of a cluster.
 
 use coterie_proto::v1;
+use serde::Serialize;
 
 use crate::connection::Client;
 use crate::error::Error;
@@ -23,7 +24,7 @@ pub struct ListOptions {
 }
 
 /// A map in a listing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct MapSummary {
     /// The map's name.
@@ -35,7 +36,7 @@ pub struct MapSummary {
 }
 
 /// A lock in a listing, or from [`Lock::summary`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct LockSummary {
     /// The lock's name.
@@ -51,7 +52,7 @@ pub struct LockSummary {
 }
 
 /// A queue in a listing, or from [`Queue::summary`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct QueueSummary {
     /// The queue's name.
@@ -73,7 +74,7 @@ pub struct QueueSummary {
 /// Stored names that look the same but differ in their bytes.
 ///
 /// A set with a single name means that the name differs from the look-alike that a person would type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct LookAlikeNames {
     /// `group`, `map`, `lock` or `queue`.

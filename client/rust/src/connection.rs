@@ -116,6 +116,8 @@ impl Client {
                 .tcp_nodelay(true)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                // Each dropped watch with an event in flight counts as an error, and 1,024 would close the connection.
+                .http2_max_local_error_reset_streams(None)
                 .http2_keep_alive_interval(KEEP_ALIVE)
                 .keep_alive_timeout(KEEP_ALIVE)
                 .keep_alive_while_idle(true))
@@ -294,5 +296,11 @@ mod tests {
         let error = Client::connect("localhost:7300").expect_err("no scheme");
         assert_eq!(error.code(), "endpoint_invalid");
         assert!(error.to_string().contains("http://127.0.0.1:7300"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn debug_output_does_not_show_the_token() {
+        let client = Client::connect_with_token(DEFAULT_ENDPOINT, ClientOptions::default(), "secret").expect("valid");
+        assert!(!format!("{:?}", client.lock("nightly")).contains("secret"));
     }
 }

@@ -3,6 +3,8 @@
 use std::any::Any;
 use std::error::Error as _;
 
+use serde::Serialize;
+
 use crate::request_id::RequestId;
 
 /// The message for a call that was sent and timed out.
@@ -72,7 +74,7 @@ pub enum Error {
 }
 
 /// A request that the sidecar or the cluster rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Refusal {
     /// The stable error code, for example `group_unknown`.
     pub code: String,
@@ -83,7 +85,7 @@ pub struct Refusal {
 }
 
 /// Whether a failed call is worth retrying.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Retry {
     /// An immediate retry with the same request ID may succeed.
     Now,

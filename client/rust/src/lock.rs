@@ -5,6 +5,7 @@ use std::time::Duration;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::backoff::{Backoff, STREAM_BACKOFF_MIN};
@@ -60,7 +61,7 @@ struct Permits {
 }
 
 /// The state of a lock at one revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LockInfo {
     /// The holder's fencing token; `None` if the lock is free or held in shares. [`Lock::summary`] counts the shares.
     pub token: Option<Token>,
@@ -128,7 +129,7 @@ impl Lock {
     }
 
     /// Waits for the lock without a time limit. Waiters are served in request order. Dropping the future withdraws the
-    /// request.
+    /// request. Beyond the 1,000 waiters that a lock queues, they wait in this process for a place.
     ///
     /// After a broken connection, the request is repeated and goes to the end of the queue.
     ///
@@ -145,11 +146,33 @@ impl Lock {
 
     /// Waits for the lock for at most `wait`. If the lock is not granted in time, withdraws the request and returns
     /// `None`.
+    ///
+    /// # Errors
+    /// Fails at the end of `wait` if the sidecar is unreachable. A sidecar that is connected gets a further fifth of
+    /// [`crate::ClientOptions::timeout`] to respond.
     pub async fn acquire_within(&self, wait: Duration) -> Result<Option<LockGuard>, Error> {
         if wait.is_zero() {
             return self.try_acquire().await;
         }
-        let wait = Wait::Until(Instant::now().checked_add(wait));
+        tokio::select! {
+            biased;
+            acquired = self.acquire_until(Instant::now().checked_add(wait)) => acquired,
+            error = self.fail_when_overdue(wait) => Err(error),
+        }
+    }
+
+    /// Returns the error of a wait whose end the sidecar has not reported.
+    async fn fail_when_overdue(&self, wait: Duration) -> Error {
+        let operations = self.handle.client.operations();
+        tokio::time::sleep(wait).await;
+        if operations.unreachable().is_none() {
+            tokio::time::sleep(operations.timeout() / 5).await;
+        }
+        operations.unreachable().unwrap_or_else(|| Error::timeout(CallKind::Read))
+    }
+
+    async fn acquire_until(&self, end: Option<Instant>) -> Result<Option<LockGuard>, Error> {
+        let wait = Wait::Until(end);
         loop {
             let guard = self.request_lock(wait).await?;
             // The sidecar counts whole milliseconds, so its response can arrive slightly early.
@@ -182,8 +205,10 @@ impl Lock {
     /// Requests the lock, and retries until a response says whether it was granted.
     async fn request_lock(&self, wait: Wait) -> Result<Option<LockGuard>, Error> {
         let operations = self.handle.client.operations();
-        let class = if wait == Wait::Never { OperationClass::Call(0) } else { OperationClass::Wait };
-        let permit = operations.permit(class, operations.deadline()).await?;
+        let permit = match wait {
+            Wait::Never => operations.permit(OperationClass::Call(0), operations.deadline()).await?,
+            Wait::Until(_) => operations.waiter_permit().await?,
+        };
         // The ID does not occupy its slot during the wait. If the request expires, it is repeated with a new ID.
         let mut request = self.handle.request.unwrap_or_else(|| operations.mint().request);
         let mut backoff = Backoff::STREAM;
@@ -215,6 +240,18 @@ impl Lock {
                 }
                 Outcome::Response(Response::Failure(failure), _) => match failure.code.as_str() {
                     "lock_held" => return Ok(None),
+                    // The lock's queue is full. The text is replicated state, so it is stable.
+                    "limit_reached" if failure.message.contains(" waiters, ") => {
+                        let turn = async {
+                            backoff.wait().await;
+                            operations.pace_overflow().await;
+                        };
+                        if tokio::time::timeout(wait.left(Instant::now()), turn).await.is_err() {
+                            return Ok(None);
+                        }
+                        (request, uncertain, failing_since) = (operations.mint().request, None, None);
+                        continue;
+                    }
                     "unknown" => {
                         needs_new_id = false;
                         uncertain = Some(failure.message.clone());

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::clock::Deadline;
 
-/// The `tracing` target of the warnings about a lost leadership, shard, lock or task, and about work that hangs.
+/// The `tracing` target of the warnings about a lost leadership, shard, lock or task, and about work that hangs or
+/// waits for its group.
 pub const LOSS_LOG_TARGET: &str = "coterie_client::loss";
 
 pub(crate) const CONSUMER_ENDED: &str = "the consumer's stream has ended";

@@ -24,9 +24,10 @@ use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::result::Response;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 use crate::auth::AuthChannel;
 use crate::backoff::Backoff;
@@ -50,7 +51,8 @@ const VALUES_KIB_MAX: usize = 2_560;
 /// partition cannot block them.
 const SETTLES_MAX: usize = 128;
 const SETTLES_KIB_MAX: usize = 1_024;
-/// The limit on lock waiters. Further requests are rejected, because a permit might never become free.
+/// The limit on lock waiters at an older sidecar, which counts them against its limit per stream. Further requests are
+/// rejected, because a permit might never become free.
 const WAITS_MAX: usize = 256;
 /// The limits on messages that await replies. They equal the sidecar's, and do not count against its limit per stream.
 /// Further messages are rejected, because blocking could deadlock two applications that send to each other.
@@ -61,6 +63,8 @@ const MESSAGES_KIB_MAX: usize = 8 * 1024;
 const OPERATION_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The limit on lock renewals and releases in flight. It is separate, so that they never wait behind other operations.
 const URGENT_MAX: usize = 64;
+/// About the time in which a busy lock changes hands, and so makes room for one waiter.
+const OVERFLOW_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A client's shared stream. Cheap to clone; the stream closes when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -79,6 +83,7 @@ struct Inner {
     settle_bytes: Arc<Semaphore>,
     messages: Arc<Semaphore>,
     message_bytes: Arc<Semaphore>,
+    overflow: Mutex<()>,
     runtime: Handle,
     _driver: AbortOnDropHandle<()>,
 }
@@ -88,8 +93,6 @@ struct Inner {
 pub(crate) enum OperationClass {
     /// An ordinary call with a value of this many bytes.
     Call(usize),
-    /// A request that waits for a lock.
-    Wait,
     /// The renewal or release of a lock.
     Urgent,
     /// A task settlement or message reply of this many bytes.
@@ -164,6 +167,7 @@ impl Operations {
             settle_bytes: Arc::new(Semaphore::new(SETTLES_KIB_MAX)),
             messages: Arc::new(Semaphore::new(MESSAGES_MAX)),
             message_bytes: Arc::new(Semaphore::new(MESSAGES_KIB_MAX)),
+            overflow: Mutex::new(()),
             runtime: Handle::current(),
             _driver: AbortOnDropHandle::new(driver),
         }))
@@ -177,6 +181,17 @@ impl Operations {
     /// Returns the timeout of a call.
     pub(crate) fn timeout(&self) -> Duration {
         self.0.timeout
+    }
+
+    /// Returns why the last attempt to open a stream failed; `None` if it succeeded.
+    pub(crate) fn unreachable(&self) -> Option<Error> {
+        self.0.shared.unreachable()
+    }
+
+    /// Spaces the requests of all waiters that found a lock's queue full, because each request is a write.
+    pub(crate) async fn pace_overflow(&self) {
+        let _turn = self.0.overflow.lock().await;
+        tokio::time::sleep(OVERFLOW_INTERVAL).await;
     }
 
     /// Spawns a background task. Also works outside the runtime, for example in `Drop`.
@@ -303,7 +318,7 @@ impl Operations {
 
     /// Acquires a permit for an operation of this class.
     pub(crate) async fn permit(&self, class: OperationClass, deadline: Instant) -> Result<Permit, Error> {
-        let Inner { calls, values, waits, urgent, settles, settle_bytes, messages, message_bytes, .. } = &*self.0;
+        let Inner { calls, values, urgent, settles, settle_bytes, messages, message_bytes, .. } = &*self.0;
         let kib =
             |bytes: usize, max: usize| u32::try_from(bytes.div_ceil(1024).min(max)).expect("the limits fit in a u32");
         let both = async |count: &Arc<Semaphore>, bytes: &Arc<Semaphore>, kib: u32| {
@@ -319,12 +334,25 @@ impl Operations {
                     let (count, bytes) = (messages.clone().try_acquire_owned(), bytes);
                     vec![count.map_err(|_| too_many_messages())?, bytes.map_err(|_| too_many_messages())?]
                 }
-                OperationClass::Wait => vec![waits.clone().try_acquire_owned().map_err(|_| too_many_waiters())?],
                 OperationClass::Urgent => vec![urgent.clone().acquire_owned().await.map_err(closed)?],
                 OperationClass::Unlimited => Vec::new(),
             })))
         };
         tokio::time::timeout_at(deadline, take).await.map_err(|_| self.timeout_error(CallKind::Read, None))?
+    }
+
+    /// Acquires the permit of a lock waiter. Only a sidecar that is older than heartbeats needs [`WAITS_MAX`].
+    pub(crate) async fn waiter_permit(&self) -> Result<Permit, Error> {
+        if let Ok(permit) = self.0.waits.clone().try_acquire_owned() {
+            return Ok(Permit(Arc::new(vec![permit])));
+        }
+
+        let probe = Request::Heartbeat(v1::HeartbeatRequest { tag: Uuid::now_v7().into() });
+        match Box::pin(self.read(probe)).await {
+            Ok(_) => Ok(Permit(Arc::default())),
+            Err(error) if error.code() == "not_in_this_version" => Err(too_many_waiters()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Makes one attempt. Dropping the future withdraws an unsent operation, and cancels a sent one if it is
@@ -444,7 +472,8 @@ fn feature(request: &Request) -> &'static str {
 }
 
 fn too_many_waiters() -> Error {
-    let message = format!("this client has reached its limit of {WAITS_MAX} waiting lock requests");
+    let message =
+        format!("this client has reached its limit of {WAITS_MAX} waiting lock requests; upgrade the sidecar");
     Error::Refused(Refusal { code: "limit_reached".to_owned(), message, retry: Retry::Later })
 }
 

@@ -9,6 +9,7 @@ use coterie_proto::v1;
 use coterie_proto::v1::consume_response::Kind as ConsumeEvent;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use uuid::Uuid;
@@ -36,7 +37,7 @@ const CREDIT_MAX: u32 = 256;
 ///
 /// Durations are rounded up to whole milliseconds, take effect to within a tenth of a second, and are limited to 366
 /// days.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SubmitOptions {
     /// How many times a task may be delivered before it becomes a dead letter, 1 to 1,000. `None`: 5.
     pub max_attempts: Option<u32>,
@@ -56,7 +57,7 @@ pub struct SubmitOptions {
 }
 
 /// The recipients of a task.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum To {
     /// The consumer that holds the fewest tasks.
     #[default]
@@ -69,7 +70,7 @@ pub enum To {
 }
 
 /// The outcome of one member's copy of a task for [`To::Everyone`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum MemberEnd {
     /// The member completed the task, with an optional reply.
     Done(Option<Bytes>),
@@ -80,7 +81,7 @@ pub enum MemberEnd {
 }
 
 /// When a task counts as complete for its producer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum CompleteWhen {
     /// When the queue accepts it. The outcome is not stored, so [`Submitted::end`] fails with `task_unknown` once the
     /// task is done.
@@ -267,7 +268,7 @@ impl Queue {
 }
 
 /// The task and consumer counts of a queue.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct QueueInfo {
     /// The number of tasks that wait for a consumer.
     pub ready: u64,

@@ -1,9 +1,10 @@
 //! The ID that makes the retry of a write safe (D11).
 
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// Identifies one write. The cluster applies a write once, however often it is retried with the same ID.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub Uuid);
 
 impl RequestId {

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use coterie_proto::v1;
+use serde::Serialize;
 
 /// The state of the cluster as one sidecar sees it. Returned by [`crate::Client::status`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Status {
     /// The name of the sidecar that responded.
     pub member: String,
@@ -29,7 +30,7 @@ pub struct Status {
 }
 
 /// A sidecar in the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StatusMember {
     /// The member's name.
     pub name: String,
@@ -52,7 +53,7 @@ pub struct StatusMember {
 }
 
 /// The state of a partition group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StatusPartitionGroup {
     /// The partition group's name.
     pub name: String,
@@ -65,7 +66,7 @@ pub struct StatusPartitionGroup {
 }
 
 /// The state of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StatusPartition {
     /// The partition's index, starting at 1.
     pub index: u32,
@@ -93,7 +94,7 @@ pub struct StatusPartition {
 }
 
 /// One quota of a partition group. Returned by [`crate::Client::quotas`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct QuotaUsage {
     /// The partition group's name.
@@ -113,7 +114,7 @@ impl From<v1::QuotaUsage> for QuotaUsage {
 }
 
 /// A part of a member that has been slow for several seconds. Returned by [`crate::Client::slow_parts`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct SlowPart {
     /// The member's name.

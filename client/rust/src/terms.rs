@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use coterie_proto::v1;
+use serde::Serialize;
 
 use crate::clock::time_from_ms;
 use crate::error::Error;
@@ -10,7 +11,7 @@ use crate::group::Group;
 use crate::types::{MemberId, Term};
 
 /// One term of a group. Returned by [`Group::terms`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct TermRecord {
     /// The term.

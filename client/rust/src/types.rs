@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use coterie_proto::v1;
+use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
@@ -12,15 +13,15 @@ use crate::error::Error;
 ///
 /// Each new leader gets a higher term, even if the group was deleted and created again. Term 0 means that the group has
 /// had no leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
 /// The ID of a group member. IDs increase in join order and are never reused.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberId(pub u64);
 
 /// A position in the sequence of a partition's changes. Revisions of one partition only increase.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Revision(pub u64);
 
 /// The fencing token of a lock holder. It is greater than the tokens of all earlier holders, even if the lock was free
@@ -28,12 +29,12 @@ pub struct Revision(pub u64);
 ///
 /// Pass it to the resource that the lock protects, and let the resource reject any token lower than the highest it has
 /// seen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
 /// The replication settings of a map, lock or group in an in-memory partition group. A field that is `None` takes the
 /// partition group's value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Replication {
     /// The number of replicas in addition to the primary.
     pub backups: Option<u32>,
@@ -96,7 +97,7 @@ impl MemberId {
 }
 
 /// The consistency level of a read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub enum Consistency {
     /// The result includes every write that was acknowledged before the read started. Needs a quorum, and does not
     /// depend on clocks.
@@ -110,7 +111,7 @@ pub enum Consistency {
 }
 
 /// How the sidecar detects that a group member is alive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Presence {
     /// The application keeps a stream open.
     Stream,
@@ -121,7 +122,7 @@ pub enum Presence {
 }
 
 /// The state of a session or a watch, which says whether its data is current.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum SessionState {
     /// The data is current.
     Live,
@@ -132,7 +133,7 @@ pub enum SessionState {
 }
 
 /// Why a member left its group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum LeaveReason {
     /// The member left.
     Left,
@@ -149,7 +150,7 @@ pub enum LeaveReason {
 }
 
 /// A group's configuration, which all its clients share.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GroupConfig {
     /// How long a leader may take to release after it was asked to: at most 1 h, in whole milliseconds. `None`: 5 s.
     pub release_timeout: Option<Duration>,
@@ -158,7 +159,7 @@ pub struct GroupConfig {
 }
 
 /// A member of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MemberInfo {
     /// The member's ID.
     pub id: MemberId,
@@ -180,7 +181,7 @@ pub struct MemberInfo {
 }
 
 /// The state of a group at one revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GroupInfo {
     /// The group's name.
     pub name: String,
@@ -219,7 +220,7 @@ impl GroupInfo {
 }
 
 /// An event of a [`crate::Watch`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Event {
     /// The event's position, for [`crate::Group::watch_after`]. Empty for [`EventKind::Connection`].
     pub id: String,
@@ -230,7 +231,7 @@ pub struct Event {
 }
 
 /// What changed in a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum EventKind {
     /// The state of the group when the watch starts.
     Snapshot(Box<GroupInfo>),

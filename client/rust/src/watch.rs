@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use coterie_proto::v1;
 use futures_util::{Stream, StreamExt};
+use serde::Serialize;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
@@ -124,7 +125,7 @@ impl WatchSource for GroupSource {
 }
 
 /// A member's departure, from [`Group::on_leave`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Left {
     /// The member that left.
     pub member: MemberId,
@@ -133,7 +134,7 @@ pub struct Left {
 }
 
 /// An election result, from [`Group::on_election`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Elected {
     /// The leader's term.
     pub term: Term,

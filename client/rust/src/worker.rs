@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use crate::backoff::Backoff;
 use crate::codec::{Decode, Encode, Json};
 use crate::error::{CallKind, Error};
 use crate::group::Group;
@@ -146,8 +147,8 @@ impl Worker {
     /// were delivered but not begun. None of them uses an attempt.
     ///
     /// # Errors
-    /// A permanent error of one queue stops the whole worker in the same way. That is `group_unknown` if the group does
-    /// not exist or is deleted. Broken connections are no error.
+    /// A permanent error of one queue stops the whole worker in the same way. That is `group_unknown` if the group is
+    /// deleted. The worker waits for a group that does not exist yet, and broken connections are no error.
     pub async fn run_until(self, stop: impl Future) -> Result<(), Error> {
         if self.handlers.is_empty() {
             return Err(Error::invalid("handlers", "the worker has none; add one with `handle`"));
@@ -174,9 +175,9 @@ impl Worker {
         handler: &Handler,
         stopping: &CancellationToken,
     ) -> Result<(), Error> {
-        let mut hanging = JoinSet::new();
+        let (mut hanging, mut is_first) = (JoinSet::new(), true);
         while !stopping.is_cancelled() {
-            self.consume(queue, concurrency, handler, &mut hanging, stopping).await?;
+            self.consume(queue, concurrency, handler, &mut hanging, stopping, std::mem::take(&mut is_first)).await?;
             stopping.run_until_cancelled(hanging.join_next()).await;
         }
         Ok(())
@@ -190,6 +191,7 @@ impl Worker {
         handler: &Handler,
         hanging: &mut JoinSet<()>,
         stopping: &CancellationToken,
+        waits_for_group: bool,
     ) -> Result<(), Error> {
         let tag = Uuid::now_v7();
         let mut consumer = self.group.queue(queue).consume(concurrency).tagged(tag);
@@ -201,6 +203,7 @@ impl Worker {
 
         // A task can arrive before the response to the settlement that has freed its credit.
         let (mut running, mut delivered) = (JoinSet::<Option<Scope>>::new(), VecDeque::<Delivery>::new());
+        let mut group_backoff = None;
         let ended = loop {
             let can_begin = !delivered.is_empty() && running.len() + hanging.len() < concurrency as usize;
             tokio::select! {
@@ -221,6 +224,13 @@ impl Worker {
                     Some(Ok(task)) => {
                         delivered.retain(|delivery| !delivery.disconnected.is_cancelled());
                         delivered.push_back(Delivery { task, disconnected: consumer.disconnected() });
+                    }
+                    Some(Err(error)) if waits_for_group && error.code() == "group_unknown" => {
+                        let backoff = group_backoff.get_or_insert_with(|| {
+                            tracing::warn!(target: LOSS_LOG_TARGET, group = self.group.name(), queue, "waiting for the group");
+                            Backoff::default()
+                        });
+                        stopping.run_until_cancelled(backoff.wait()).await;
                     }
                     Some(Err(error)) => break Err(error),
                     None => break Err(Error::rejected("group_unknown", format!("group `{}` was deleted", self.group.name()))),

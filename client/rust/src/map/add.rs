@@ -6,6 +6,7 @@ use std::time::Duration;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 
 use super::Map;
 use super::types::Entry;
@@ -14,7 +15,7 @@ use crate::error::Error;
 use crate::types::Revision;
 
 /// The result of [`Map::add`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Added {
     /// The sum.

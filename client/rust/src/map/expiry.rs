@@ -6,6 +6,7 @@ use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 
 use super::transaction::{Change, Condition};
 use super::types::{Changed, Found};
@@ -15,7 +16,7 @@ use crate::error::Error;
 use crate::types::{Consistency, Revision};
 
 /// What ends an entry, from [`Map::read_with_expiry`]. The default is a permanent or missing entry.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Expiry {
     /// When the time to live ends, by the clock of the partition's leader; `None` if the entry has none.
@@ -25,7 +26,7 @@ pub struct Expiry {
 }
 
 /// The result of [`Map::touch`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Touched {
     /// The revision of the entry's last change.

@@ -9,6 +9,7 @@ use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
+use serde::Serialize;
 
 use super::Map;
 use super::types::Entry;
@@ -16,7 +17,7 @@ use crate::error::Error;
 use crate::types::{Consistency, Revision};
 
 /// One page of a map's entries, in key order.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Page {
     /// The entries. A listing without entries has one empty page.
     pub entries: Vec<Entry>,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 
 use super::add::limits;
 use super::{Lifetime, Map};
@@ -100,7 +101,7 @@ impl Change {
 }
 
 /// The result of [`Map::transact`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Transacted {
     /// The revision of all its changes.
@@ -110,7 +111,7 @@ pub struct Transacted {
 }
 
 /// The result of one [`Change`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ChangeResult {
     /// The entry's previous revision; `None` if the key did not exist.

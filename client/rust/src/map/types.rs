@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_proto::v1;
+use serde::{Deserialize, Serialize};
 
 use crate::types::{Revision, SessionState};
 
 /// One key and its value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
     /// The key.
     pub key: String,
@@ -20,7 +21,7 @@ pub struct Entry {
 }
 
 /// The result of a successful write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// The revision of the write. After a put, it is the entry's revision.
     pub revision: Revision,
@@ -29,7 +30,7 @@ pub struct Changed {
 }
 
 /// The result of [`crate::Map::read`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Found {
     /// The entry; `None` if the key does not exist.
     pub entry: Option<Entry>,
@@ -40,7 +41,7 @@ pub struct Found {
 }
 
 /// An event of a [`crate::MapWatch`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MapEvent {
     /// The event's position, for [`crate::Map::watch_after`]. Empty for [`MapEventKind::Connection`], and for all parts
     /// of a snapshot and all changes of a transaction but the last.
@@ -52,7 +53,7 @@ pub struct MapEvent {
 }
 
 /// Events that belong together, from [`crate::MapWatch::next_batch`]: the changes of a transaction, or a single event.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct MapBatch {
     /// The events, at least one. They have the same revision.
@@ -62,7 +63,7 @@ pub struct MapBatch {
 }
 
 /// What changed in a map.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum MapEventKind {
     /// A part of the entries that exist when the watch starts.
     Snapshot(Part),
@@ -79,7 +80,7 @@ pub enum MapEventKind {
 }
 
 /// One part of a snapshot of a map, in key order.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Part {
     /// The entries.
     pub entries: Vec<Entry>,

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_proto::v1;
+use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -14,13 +15,14 @@ use crate::supervisor::Scope;
 use crate::types::{MemberId, Term};
 
 /// A member's leadership state, from [`crate::Member::leadership`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Leadership {
     /// Whether the member may act as leader. Check [`crate::Member::guard`] immediately before you act.
     pub leads: bool,
     /// The term in which the member leads, or else the latest term that it knows.
     pub term: Term,
     /// The time until which `leads` holds without another confirmation from the sidecar.
+    #[serde(skip)]
     pub valid_until: Deadline,
     /// Whether the member was asked to release leadership. Stop acting as leader, then call [`crate::Member::release`].
     /// [`crate::Member::lead`] does both for you.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 
 use super::Queue;
 use super::listing::Listing;
@@ -12,7 +13,7 @@ use crate::types::MemberId;
 
 /// A task that failed, or ran out of attempts or retention time. It stays until you call [`Queue::redrive`] or
 /// [`Queue::purge`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeadLetter {
     /// The task's ID within its queue.
     pub id: u64,
@@ -34,7 +35,7 @@ impl From<v1::DeadLetter> for DeadLetter {
 }
 
 /// A dead letter with its place in a sequence, from [`DeadLetters::next_with_details`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct DeadLetterDetails {
     /// The dead letter.

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 
 use super::{CompleteWhen, Queue, SubmitOptions, To};
 use crate::clock::{limit_from_ms, limit_ms, time_from_ms};
 use crate::error::Error;
 
 /// When a schedule is due. Start with [`ScheduleOptions::cron`] or [`ScheduleOptions::every`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ScheduleOptions {
     /// The cron expression; `None` if the schedule has an interval.
@@ -31,7 +32,7 @@ pub struct ScheduleOptions {
 }
 
 /// What a schedule does about the due times of an outage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum Missed {
     /// It submits one task for all of them, with the last due time.
@@ -82,7 +83,7 @@ impl ScheduleOptions {
 }
 
 /// A schedule of a queue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Schedule {
     /// The schedule's name.

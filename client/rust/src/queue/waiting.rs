@@ -6,6 +6,7 @@ use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde::Serialize;
 
 use super::Queue;
 use super::listing::Listing;
@@ -13,7 +14,7 @@ use crate::error::Error;
 use crate::types::MemberId;
 
 /// A task that is ready, delayed or blocked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct WaitingTask {
     /// The task's ID within its queue.

@@ -8,6 +8,7 @@ use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::v1::shards_event::Kind;
+use serde::Serialize;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
@@ -17,7 +18,7 @@ use crate::resume::{self, EventReceiver, EventRole, WatchSource};
 use crate::types::{MemberId, Revision, SessionState, Token};
 
 /// The owners of a group's shards, or their changes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Shards {
     /// The group's number of shards; 0 until a member has taken shards.
@@ -35,7 +36,7 @@ pub struct Shards {
 }
 
 /// The last time that an owner gave up a shard, because its work kept failing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ShardFailure {
     /// The shard's index, from 0.
@@ -60,7 +61,7 @@ impl From<v1::ShardFailure> for ShardFailure {
 }
 
 /// Who owns a shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ShardOwner {
     /// The shard's index, from 0.
@@ -74,7 +75,7 @@ pub struct ShardOwner {
 }
 
 /// A member that owns shards.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct OwningMember {
     /// The member's ID.
@@ -142,7 +143,7 @@ impl Group {
 }
 
 /// An event of a [`ShardsWatch`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub enum ShardsEvent {
     /// All owners at first and after a reconnect, and otherwise those that have changed. See [`Shards::whole`].

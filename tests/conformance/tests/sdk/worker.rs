@@ -214,3 +214,22 @@ fn a_worker_whose_group_is_deleted_cancels_its_handlers_and_fails() {
         assert_eq!(code(group.worker().run().await), "invalid_argument");
     });
 }
+
+#[test]
+fn a_handler_may_return_its_put() {
+    run(async {
+        let group = group().await;
+        let map = group.client().map(group.name());
+        let written = map.clone();
+        let _running = start(group.worker().handle("work", 1, move |key: String, _| {
+            let written = written.clone();
+            async move { Ok(written.put(&key, "done").await?) }
+        }));
+
+        let queue = group.queue("work").typed::<&str, serde_json::Value>();
+        let reply = in_time("the reply", queue.call(&"key")).await.expect("call");
+
+        let entry = map.get("key").await.expect("get").expect("the entry exists");
+        assert_eq!(reply["revision"], entry.revision.0);
+    });
+}

@@ -30,6 +30,9 @@ pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
         "group.own_shards" | "group.shards" | "group.owner" | "group.watch_shards" => {
             return crate::shards::run(call).await;
         }
+        "member.set_metadata" => {
+            return Ok(member(&call.object::<Member>()?.set_metadata(request.metadata.clone(), None).await?));
+        }
         "member.release" => call.object::<Member>()?.release(Term(request.term)).await?,
         "member.leave" => call.take::<Member>()?.leave().await?,
         "member.ended" => {
@@ -63,6 +66,11 @@ async fn run_on(handle: Group, call: &Arc<Call>) -> Outcome {
             let config = request.max_members.map(|most| GroupConfig { release_timeout, max_members: Some(most) });
             group(&handle.create(config).await?)
         }
+        "group.configure" => {
+            let config = GroupConfig { max_members: request.max_members, release_timeout: None };
+            group(&handle.configure(config, None, None).await?)
+        }
+        "group.terms" => json!(handle.terms().await?),
         "group.get" => group(&handle.get(Consistency::Linearizable).await?),
         "group.delete" => json!(handle.delete().await?),
         "group.step_down" => group(&handle.step_down(None, request.reason()).await?),

@@ -76,6 +76,7 @@ async fn run(call: &Arc<Call>) -> Outcome {
             call.take::<Client>()?;
             Value::Null
         }
+        "client.status" => json!(call.client()?.status().await?),
         "client.groups" => call.client()?.list_groups(&listed).await?.iter().map(groups::group).collect(),
         "client.maps" => {
             let maps = call.client()?.list_maps(&listed).await?;

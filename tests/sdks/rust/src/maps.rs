@@ -36,6 +36,7 @@ pub(crate) async fn run(call: &Call) -> Outcome {
             };
             Value::Null
         }
+        "map.drop" => json!(map.drop_map().await.map(drop)?),
         "map.touch" => {
             let touched = match revision {
                 None => map.touch(key, duration(request.ttl_ms)).await?,
