@@ -1,4 +1,4 @@
-//! Tests of the manual: README.md, docs/ except docs/design/, and the READMEs of the Java and TypeScript SDKs.
+//! Tests of the manual: README.md, docs/ except docs/design/, and the READMEs of the Java, Rust and TypeScript SDKs.
 //!
 //! ```text
 //! cargo build --bins                                              # the tests start real sidecars

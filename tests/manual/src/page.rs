@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
 /// The pages of the manual outside docs/.
-pub const READMES: [&str; 3] = ["README.md", "client/java/README.md", "client/typescript/README.md"];
+pub const READMES: [&str; 4] =
+    ["README.md", "client/java/README.md", "client/rust/README.md", "client/typescript/README.md"];
 
 /// Returns the root of the repository.
 pub fn root() -> PathBuf {
