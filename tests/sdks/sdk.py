@@ -88,6 +88,10 @@ class Client(Handle):
     def write_lock(self, name: str) -> Lock:
         return self._part(Lock, name=name, kind="write")
 
+    def status(self) -> Call[Json]:
+        """Returns `member` and `state`."""
+        return self._call("client.status")
+
     def groups(self, prefix: str) -> Call[list[Json]]:
         """Returns what `Group.get` does, for each."""
         return self._call("client.groups", prefix=prefix)
@@ -151,6 +155,13 @@ class Group(Handle):
         A member has `id`, `metadata`, `zone` and `candidate`.
         """
         return self._call("group.get")
+
+    def configure(self, *, max_members: int) -> Call[Json]:
+        return self._call("group.configure", max_members=max_members)
+
+    def terms(self) -> Call[list[Json]]:
+        """Returns `term`, `leader` and `cause`."""
+        return self._call("group.terms")
 
     async def member_ids(self) -> list[int]:
         return [member["id"] for member in (await self.get())["members"]]
@@ -271,6 +282,10 @@ class Member(Object):
         """The work's event has `term`. If the work fails, the call fails with `callback_failed`."""
         return self._callbacks("member.lead")
 
+    def set_metadata(self, metadata: dict[str, str]) -> Call[Json]:
+        """Returns the member."""
+        return self._call("member.set_metadata", metadata=metadata)
+
     def release(self, term: int) -> Call[None]:
         return self._call("member.release", term=term)
 
@@ -342,6 +357,9 @@ class Map(Handle):
 
     def delete(self, key: str, *, if_revision: int | None = None) -> Call[None]:
         return self._call("map.delete", key=key, if_revision=if_revision)
+
+    def drop(self) -> Call[None]:
+        return self._call("map.drop")
 
     def touch(self, key: str, *, ttl_ms: int | None = None, if_revision: int | None = None) -> Call[int]:
         """Returns the time to live in milliseconds."""

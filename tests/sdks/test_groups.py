@@ -32,6 +32,30 @@ async def test_members_are_listed_in_the_order_of_joining(here: Client, there: C
     assert await group.member_ids() == []
 
 
+async def test_new_metadata_replaces_all_of_the_old(here: Client, there: Client, name: str) -> None:
+    member = await here.group(name).join({"address": "old", "role": "reader"})
+    for metadata in ({"address": "new"}, {}):
+        assert await member.set_metadata(metadata) == Like(id=member["id"], metadata=metadata)
+        assert (await there.group(name).get())["members"] == [Like(metadata=metadata)]
+
+
+async def test_configuring_a_group_keeps_its_other_settings(here: Client, name: str) -> None:
+    await here.group(name).create(max_members=3, release_timeout_ms=500)
+    assert await here.group(name).configure(max_members=4) == Like(max_members=4, release_timeout_ms=500)
+
+
+@pytest.mark.sidecar_newer_than(7)
+async def test_terms_are_listed_latest_first_with_the_cause_of_their_end(here: Client, name: str) -> None:
+    first, second = await here.group(name).join(), await here.group(name).join()
+    ended = await first.elected()
+    await first.leave()
+    lasting = await second.elected()
+    assert await here.group(name).terms() == [
+        Like(term=lasting, leader=second["id"], cause=""),
+        Like(term=ended, leader=first["id"], cause="left"),
+    ]
+
+
 async def test_a_group_is_created_once_and_only_with_the_same_configuration(
     here: Client, there: Client, name: str
 ) -> None:

@@ -6,9 +6,11 @@ import asyncio
 
 import pytest
 
-from protocol import Like, fails, until
+from protocol import PATIENCE, Failure, Like, fails, until
 from sdk import Client
 from world import World
+
+LOCK_WAITERS_MAX = 1_000
 
 
 async def test_tokens_increase_from_holder_to_holder(here: Client, there: Client, name: str) -> None:
@@ -142,3 +144,25 @@ async def test_readers_share_a_lock_and_do_not_overtake_a_writer(here: Client, t
     with fails("lock_held"):
         await here.read_lock(name).acquire(wait_ms=0)
     await here.map(name).fenced(writer["fence"]).put("key")
+
+
+@pytest.mark.sidecar_newer_than(7)
+async def test_a_waiter_outlasts_the_full_queue_of_a_lock(here: Client, there: Client, name: str) -> None:
+    holder = await here.lock(name).acquire()
+    queued = [here.lock(name).acquire() for _ in range(LOCK_WAITERS_MAX)]
+    await until(here.lock(name).get, Like(waiting=LOCK_WAITERS_MAX))
+
+    beyond = there.lock(name).acquire()
+    with fails("lock_held"):
+        await there.lock(name).acquire(wait_ms=500)
+
+    await asyncio.gather(*(waiter.stop() for waiter in queued))
+    await holder.release()
+    assert (await beyond)["token"] > holder["token"]
+
+
+async def test_a_timed_acquire_without_a_sidecar_does_not_wait_for_the_timeout(world: World, name: str) -> None:
+    client, proxy = await world.proxied(timeout_ms=int(2 * PATIENCE * 1_000))
+    proxy.cut()
+    with pytest.raises(Failure):
+        await client.lock(name).acquire(wait_ms=200)

@@ -224,3 +224,18 @@ async def test_a_rejected_transaction_changes_nothing(here: Client, name: str) -
         with fails(code):
             await entries.transact([], [change, witness])
     assert await entries.get("witness") is None
+
+
+async def test_dropping_a_map_removes_its_entries_unless_the_fence_is_stale(here: Client, name: str) -> None:
+    entries = here.map(name)
+    earlier = await here.lock(name).acquire()
+    await earlier.release()
+    later = await here.lock(name).acquire()
+    await entries.fenced(later["fence"]).put("key")
+    with fails("stale_term"):
+        await entries.fenced(earlier["fence"]).drop()
+
+    await entries.drop()
+
+    assert (await entries.entries(), await here.maps(name)) == ([], [])
+    await entries.drop()  # A missing map is no error.

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from languages import LANGUAGES
 from protocol import Like, fails, until
 from sdk import Client, Queue, ScheduleOptions
 from world import World
@@ -118,16 +119,27 @@ async def test_a_consumer_registers_again_after_a_broken_connection(world: World
     assert await submitted.end() == "done"
 
 
-async def test_a_consumer_ends_with_its_group_and_one_without_a_group_fails(
-    queue: Queue, here: Client, name: str
-) -> None:
+async def test_a_consumer_ends_with_its_group(queue: Queue, here: Client, name: str) -> None:
     await queue.submit()
     consumer = queue.consume()
     await (await consumer.next()).ack()
     await here.group(name).delete()
     assert await consumer is None
-    with fails("group_unknown"):
-        await queue.consume()
+
+
+async def test_a_consumer_without_a_group_fails_its_loop_or_keeps_its_callback(
+    world: World, here: Client, name: str
+) -> None:
+    queue = here.group(name).queue()
+    consumer = queue.consume()
+    if world.language is LANGUAGES["java"]:
+        await here.driver.logged("waiting for the group")
+        await here.group(name).create()
+        await queue.submit("first")
+        assert (await consumer.next())["value"] == "first"
+    else:
+        with fails("group_unknown"):
+            await consumer
 
 
 async def test_resubmitting_a_finished_task_returns_its_outcome(queue: Queue, here: Client, name: str) -> None:

@@ -146,9 +146,25 @@ async def test_a_worker_fails_with_its_group_and_cancels_its_handlers_without_gr
     job = await worker.next()
     await group.delete()
     await job.cancelled()
-    for failing in (worker, group.work()):
-        with fails("group_unknown"):
-            await failing
+    with fails("group_unknown"):
+        await worker
+
+
+async def test_a_worker_may_start_before_its_group_exists(here: Client, there: Client, name: str) -> None:
+    worker = there.group(name).work()
+    await there.driver.logged("waiting for the group")
+    assert await here.groups(name) == []
+
+    await here.group(name).create()
+    submitted = await here.group(name).queue().submit()
+
+    assert (await worker.next())["id"] == submitted["id"]
+
+
+async def test_a_worker_stops_while_it_waits_for_its_group(here: Client, name: str) -> None:
+    worker = here.group(name).work(grace_ms=HOUR_MS)
+    await here.driver.logged("waiting for the group")
+    assert await worker.cancel() is None
 
 
 async def test_a_broken_connection_cancels_the_handler_and_the_worker_continues(

@@ -59,11 +59,11 @@ class World:
     async def connect(self, endpoint: str, *, timeout_ms: int = TIMEOUT_MS) -> Client:
         return await Client.connect(self.driver, endpoint, timeout_ms)
 
-    async def spawn(self) -> Client:
-        """Returns a client of the third sidecar in a process of its own, which the scenario may pause or kill."""
+    async def spawn(self, endpoint: str | None = None) -> Client:
+        """Returns a client in a process of its own, to pause or kill. Default: the third sidecar."""
         driver = await Driver.start(self.language.run)
         self._cleanup.push_async_callback(driver.kill)
-        return await Client.connect(driver, self.sidecars[2].api, TIMEOUT_MS)
+        return await Client.connect(driver, endpoint or self.sidecars[2].api, TIMEOUT_MS)
 
     async def proxied(self, *, timeout_ms: int = TIMEOUT_MS) -> tuple[Client, Proxy]:
         """Returns a client that reaches the third sidecar through a proxy."""

@@ -1,0 +1,27 @@
+"""Every SDK makes every call of the API, or has a reason not to."""
+
+import pytest
+
+from calls import API_CALLS, calls_of
+from languages import LANGUAGES
+
+LEASED_MEMBERSHIP = dict.fromkeys(
+    ["Groups.Join", "Groups.Renew"],
+    "They serve callers that cannot keep a stream open. This SDK holds a membership with Groups.JoinStream.",
+)
+
+EXCEPTIONS: dict[str, dict[str, str]] = {
+    "go": LEASED_MEMBERSHIP,
+    "java": LEASED_MEMBERSHIP,
+    "python": LEASED_MEMBERSHIP,
+    "rust": {},
+    "typescript": LEASED_MEMBERSHIP,
+}
+"""The calls that each SDK leaves out, each with the reason."""
+
+
+@pytest.mark.parametrize("sdk", LANGUAGES)
+def test_an_sdk_makes_every_call_of_the_api(sdk: str) -> None:
+    missing, excepted = API_CALLS - calls_of(sdk), set(EXCEPTIONS[sdk])
+    assert not missing - excepted, f"{sdk} lacks {sorted(missing - excepted)}: add each, or a reason in EXCEPTIONS"
+    assert not excepted - missing, f"{sdk} needs no exception for {sorted(excepted - missing)}"
