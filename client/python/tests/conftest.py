@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 import pytest_asyncio
 from local_cluster import local_cluster
-from support import FaultProxy
+from support import ROOT, FaultProxy
 
 from coterie import Client
 
@@ -57,3 +57,8 @@ async def proxy(endpoints: list[str]) -> AsyncIterator[FaultProxy]:
 def name() -> str:
     """A primitive name that no other test uses."""
     return f"test-{uuid4()}"
+
+
+@pytest.fixture
+def programs_in_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", os.environ.get("COTERIE_BIN") or str(ROOT / "target/debug"))

@@ -202,3 +202,20 @@ async def test_a_raw_consumer_starts_a_task_and_requeues_it_with_a_reason(group:
     assert (task.attempts_used, task.max_attempts) == (1, 1)
     with pytest.raises(Error, match="task_failed: no route"):
         await submitted.end()
+
+
+async def test_a_handler_may_return_the_result_of_any_call(clients: list[Client], group: Group, name: str) -> None:
+    entries, later = clients[0].map(name), group.queue("later")
+    blocking = sync.Client(clients[0].endpoint).group(name).queue("later")
+    results: list[object] = [await entries.put("key", b"\xff"), await entries.get("key")]
+    results += [await entries.add("sum"), await group.get()]
+    results += [await later.set_schedule("daily", "", cron="0 7 * * *"), await later.get(), await clients[0].status()]
+    tasks: list[Any] = [await later.submit(""), await later.typed().submit(1)]
+    tasks += [blocking.submit(""), blocking.typed().submit(1)]
+    results += tasks
+
+    worker = group.worker()
+    worker.handle("mail", lambda job: asyncio.sleep(0, results[job.value]))
+    async with running(worker):
+        replies = [await group.queue("mail").typed().call(index) for index in range(len(results))]
+    assert [replies[0], *replies[-4:]] == [results[0], *(task.id for task in tasks)]

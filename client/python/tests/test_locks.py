@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import socket
 from typing import Any
 
@@ -131,3 +132,57 @@ async def test_an_acquire_decorates_a_function_for_each_of_its_calls(clients: li
         return (await lock.get()).token or 0
 
     assert 0 < await holder() < await holder()
+
+
+@pytest.mark.timeout(180)  # each waiter takes its turn
+async def test_more_tasks_wait_than_the_queue_of_a_lock_holds(endpoints: list[str], name: str) -> None:
+    async def take() -> None:
+        async with lock.acquire(ttl=60):
+            pass
+
+    async with Client(endpoints[0], timeout=30) as client, asyncio.TaskGroup() as waiters:
+        lock = client.lock(name)
+        async with lock.acquire(ttl=60):
+            for _ in range(1_020):
+                waiters.create_task(take())
+            await until_waiting(lock, 1_000)
+            with pytest.raises(Error, match="lock_held"):
+                async with lock.acquire(wait=1):
+                    pass
+
+
+@pytest.mark.parametrize("code", ["unreachable", "unknown"])
+async def test_a_limited_wait_does_not_add_the_clients_timeout(proxy: FaultProxy, name: str, code: str) -> None:
+    async with Client(proxy.endpoint, timeout=60) as client, asyncio.timeout(30):
+        if code == "unreachable":
+            proxy.cut()
+        else:
+            await client.lock(name).get()
+            proxy.drops_responses = True
+
+        with pytest.raises(Error, match=code):
+            async with client.lock(name).acquire(wait=0.1):
+                pass
+        proxy.cut()
+
+
+async def test_a_block_that_nobody_can_leave_gives_its_lock_up(clients: list[Client], name: str) -> None:
+    await clients[0].lock(name).acquire(ttl=3_600).__aenter__()
+    gc.collect()
+    async with clients[1].lock(name).acquire(wait=20) as successor:
+        assert successor.is_held()
+
+
+async def test_closing_many_watches_with_unread_events_keeps_a_lock(clients: list[Client], name: str) -> None:
+    entries, writer = clients[0].map(name), sync.Client(clients[0].endpoint).map(name)
+    watches = [entries.watch() for _ in range(100)]
+    await asyncio.gather(*map(anext, watches))
+
+    async with clients[0].lock(name).acquire(ttl=60) as guard:
+        # These calls block the loop, so the events stay in the socket.
+        for _ in range(25):
+            writer.put("key", "")
+        for watch in watches:
+            await watch.aclose()
+        await entries.get("key")
+        assert guard.is_held()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import subprocess
 import sys
 import threading
@@ -21,10 +20,7 @@ EXAMPLES = ROOT / "examples/python"
 CLIENT_AT_IMPORT = sync.Client.from_env()
 MAP_AT_IMPORT = CLIENT_AT_IMPORT.map("settings")
 
-
-@pytest.fixture(autouse=True)
-def programs_in_path(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", os.environ.get("COTERIE_BIN") or str(ROOT / "target/debug"))
+pytestmark = pytest.mark.usefixtures("programs_in_path")
 
 
 def test_the_examples_pass_with_nothing_but_the_installed_package(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -146,13 +146,14 @@ class Client:
                 return
             message.after = page.next_after
 
-    async def close(self) -> None:
+    async def close(self, *, grace: float | None = None) -> None:
         """Closes the connections, which ends the client's streams, memberships and locks.
 
-        It first cancels the work of leaders and shard owners, and waits for that up to the client's timeout, so that no
-        successor starts beside it.
+        It first cancels the work of leaders and shard owners, and stops workers. It waits for that work, for running
+        handlers, and for other tasks to leave the blocks of their locks, so that no successor starts beside them. The
+        wait lasts at most `grace` seconds. `None`: the client's timeout.
         """
-        await self._connection.close()
+        await self._connection.close(grace)
 
     async def __aenter__(self) -> Self:
         return self

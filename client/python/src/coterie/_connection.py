@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-import time
+import re
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
@@ -16,6 +16,8 @@ from uuid import UUID
 from google.protobuf.message import Message
 
 from coterie import _fork
+from coterie._clock import now
+from coterie._closing import RunningWork
 from coterie._error import Error, for_request, no_response
 from coterie._http2 import STREAM_WINDOW, WIDE_WINDOW, Channel, Headers
 from coterie._link import Link
@@ -23,7 +25,6 @@ from coterie._methods import METHODS
 from coterie._operations import OPERATION_BYTES_MAX, Operation, timeout_to_wire
 from coterie._request_id import RequestId, WriteId
 from coterie._retry import CALL_BACKOFF, STREAM_BACKOFF, pauses
-from coterie._run import RunningWork
 from coterie._stream import Stream, detach
 from coterie._traces import UNTRACED, Span, start_span
 from coterie._transport import parse_endpoint
@@ -58,9 +59,7 @@ class Connection:
         self.timeout = timeout
         self.tracer = None if tracer_provider is None else tracer_provider.get_tracer("coterie")
 
-        # The API token that a sidecar may require.
-        token = os.environ.get("COTERIE_TOKEN", "").strip()
-        self._credentials = [("authorization", f"Bearer {token}")] if token else []
+        self._credentials = _credentials_from_env()
         self._cleanups: set[asyncio.Future[Any]] = set()
         self._links: dict[asyncio.AbstractEventLoop, Link] = {}
         weakref.finalize(self, _close_soon, self._links).atexit = False
@@ -91,13 +90,18 @@ class Connection:
                 other.close_soon()
         return Link(self._links, self._connect)
 
-    async def close(self) -> None:
-        """Ends all calls and streams of this process permanently. Work and cleanups get one timeout to finish."""
-        loop = asyncio.get_running_loop()
+    async def close(self, grace: float | None = None) -> None:
+        """Ends all calls and streams of this process permanently. Work and cleanups get `grace` seconds to finish."""
+        grace = self.timeout if grace is None else grace
+        if not grace >= 0:
+            raise ValueError(f"grace: must be at least 0 seconds, not {grace}")
+
+        loop, deadline = asyncio.get_running_loop(), now() + grace
         try:
-            cleanups = [cleanup for cleanup in tuple(self._cleanups) if cleanup.get_loop() is loop]
-            if pending := [*self.work.stop(), *cleanups]:
-                await asyncio.wait(pending, timeout=self.timeout)
+            if not self._closed:
+                await self.work.stop(grace)
+            if cleanups := [cleanup for cleanup in tuple(self._cleanups) if cleanup.get_loop() is loop]:
+                await asyncio.wait(cleanups, timeout=deadline - now())
         finally:
             self._closed = True
             for link in tuple(self._links.values()):
@@ -158,14 +162,14 @@ class Connection:
 
     async def once(self, method: str, message: Message, answer: type[A]) -> A:
         """Sends a request that the cluster cannot deduplicate. Retries only if it cannot have reached the sidecar."""
-        deadline = time.monotonic() + self.timeout
+        deadline = now() + self.timeout
         backoff = pauses(CALL_BACKOFF)
         while True:
             try:
                 return await self._attempt(method, message, answer, None, deadline)
             except Error as error:
                 delay = next(backoff)
-                if error.code != "unreachable" or time.monotonic() + delay >= deadline:
+                if error.code != "unreachable" or now() + delay >= deadline:
                     raise
             await asyncio.sleep(delay)
 
@@ -213,16 +217,16 @@ class Connection:
 
         For attempts that wait in a queue, `after_wait` returns the seconds left after a long attempt has failed.
         """
-        deadline = time.monotonic() + (self.timeout if within is None else within)
+        deadline = now() + (self.timeout if within is None else within)
         retries = _Retries()
         while True:
-            started = time.monotonic()
+            started = now()
             try:
                 return await attempt(max(deadline - started, 0.001))
             except Error as error:
                 last = error
-            if after_wait is not None and time.monotonic() - started > self.timeout:
-                deadline = time.monotonic() + after_wait()
+            if after_wait is not None and now() - started > self.timeout:
+                deadline = now() + after_wait()
             await retries.pause(last, deadline)
 
     async def _call(  # noqa: PLR0913
@@ -236,7 +240,7 @@ class Connection:
         mints_ids: bool,
     ) -> A:
         """Works like `identity` and `persist`, without their cost for a call whose first attempt succeeds."""
-        deadline = time.monotonic() + (self.timeout if within is None else within)
+        deadline = now() + (self.timeout if within is None else within)
         slots = retries = None
         if mints_ids:
             slots = self.link().slots
@@ -306,7 +310,7 @@ class Connection:
     async def _unary(  # noqa: PLR0913
         self, method: str, message: Message, answer: type[A], ids: WriteId | None, deadline: float, span: Span
     ) -> A:
-        left = min(deadline - time.monotonic(), TIMEOUT_MAX)
+        left = min(deadline - now(), TIMEOUT_MAX)
         headers = [("coterie-timeout-ms", str(timeout_to_wire(left))), *span.headers]
         if ids is not None:
             headers += [("coterie-client-id", str(UUID(bytes=ids[0]))), ("coterie-request-id", str(UUID(bytes=ids[1])))]
@@ -344,10 +348,18 @@ class _Retries:
             raise error
 
         delay = next(self._backoff)
-        if time.monotonic() + delay >= deadline:
+        if now() + delay >= deadline:
             # An earlier attempt may have been applied, even though the last one was rejected.
             raise self._unknown or error
         await asyncio.sleep(delay)
+
+
+def _credentials_from_env() -> Headers:
+    """Returns the header with the API token that a sidecar may require."""
+    token = os.environ.get("COTERIE_TOKEN", "").strip()
+    if re.search(r"[\x00-\x08\x0a-\x1f\x7f]", token):
+        raise ValueError("COTERIE_TOKEN: has a control character; set it to the sidecar's token, on one line")
+    return [("authorization", f"Bearer {token}")] if token else []
 
 
 def _close_soon(links: dict[asyncio.AbstractEventLoop, Link]) -> None:

@@ -47,8 +47,8 @@ class Error(Exception):
         self.request = request
         """For the code `unknown`, the request ID to retry with, so that the write is applied once."""
 
-    def __reduce__(self) -> tuple[type[Error], tuple[str, str, Retry, RequestId | None]]:
-        return type(self), (self.code, self.message, self.retry, self.request)
+    def __reduce__(self) -> tuple[type[Error], tuple[str, str, Retry, RequestId | None], dict[str, object]]:
+        return type(self), (self.code, self.message, self.retry, self.request), self.__dict__
 
 
 FEATURES = {

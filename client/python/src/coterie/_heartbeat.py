@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 
 from coterie import _released
+from coterie._clock import now
 from coterie._connection import Connection
 from coterie._consumer import Task
 from coterie._error import Error
@@ -84,22 +84,22 @@ class Heartbeat:
             self._beating.cancel()
 
     async def _beat(self) -> None:
-        due = time.monotonic() + BEAT_INTERVAL
+        due = now() + BEAT_INTERVAL
         while True:
             self._losses.expect_wake(BEAT_INTERVAL)
-            await asyncio.sleep(due - time.monotonic())
-            due = time.monotonic() + BEAT_INTERVAL
+            await asyncio.sleep(due - now())
+            due = now() + BEAT_INTERVAL
             # The response says nothing about tasks that arrive after the request.
             if not (holds := tuple(self._holds)):
                 return
-            sent = time.monotonic()
+            sent = now()
             try:
                 with self._losses.confirming():
                     await self._confirm(holds)
             except Error:
                 for hold in holds:
                     # A pause of this process does not count.
-                    hold.unanswered += min(time.monotonic() - sent, CALL_TIMEOUT)
+                    hold.unanswered += min(now() - sent, CALL_TIMEOUT)
                     if hold.unanswered >= hold.task._heartbeat_timeout:
                         self._lose(hold, may_be_held=True)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
@@ -14,6 +13,7 @@ from typing import Generic, TypeVar
 
 from coterie._block import block
 from coterie._clock import now
+from coterie._closing import Caller
 from coterie._connection import TIMEOUT_MAX, WAIT_MS_MAX
 from coterie._error import Error, for_request, unsupported
 from coterie._handle import Handle
@@ -21,7 +21,7 @@ from coterie._http2 import Call
 from coterie._lease import Lease, LockGuard, Share
 from coterie._operations import Operation
 from coterie._request_id import RequestId, WriteId
-from coterie._retry import CALL_BACKOFF
+from coterie._retry import CALL_BACKOFF, RetryPolicy, pauses
 from coterie._traces import create_untraced_task
 from coterie._types import Consistency, Replication, Token, milliseconds, replication_from_wire
 from coterie.v1 import coterie_pb2 as v1
@@ -30,6 +30,10 @@ G = TypeVar("G", bound=Lease)
 
 TTL_DEFAULT = 5.0
 """The default time to live of a lease, in seconds."""
+WAIT_OVERRUN = 1.0
+"""Seconds that the sidecar gets beyond a limited wait, to report its outcome."""
+FULL_QUEUE_BACKOFF = RetryPolicy(first_pause=0.25, longest_pause=4.0, jitter=0.5)
+"""The pauses of a request for which the lock's queue has no room. They are long, because each attempt is a write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +117,7 @@ class Lock(Acquirable[LockGuard]):
         """Holds the lock for the duration of the `async with` block.
 
         - `wait`: how many seconds to wait before failing with `lock_held`. 0: only if the lock is free. `None`: no
-          limit.
+          limit. If the sidecar does not respond, a wait fails a second late, and one of 0 after the client's timeout.
         - `ttl`: the lease's time to live, 1 to 3,600 seconds. The SDK renews the lease. If this process is paused,
           waiters get the lock when the lease expires. If it dies or its connection breaks, they get it at once.
 
@@ -141,13 +145,20 @@ class Acquisition(ABC, Generic[G]):
     @asynccontextmanager
     async def hold(self, wait: float | None, ttl: float) -> AsyncIterator[G]:
         """Acquires, renews the lease for the duration of the block, and releases."""
-        guard = await self._acquire(math.inf if wait is None else time.monotonic() + wait, ttl or TTL_DEFAULT)
-        renewing = create_untraced_task(self.lock.connection.tracer, guard.keep())
+        connection, work = self.lock.connection, self.lock.connection.work
+        overrun = min(connection.timeout, WAIT_OVERRUN) if wait and wait > 0 else connection.timeout
+        guard = await self._acquire(math.inf if wait is None else now() + wait, overrun, ttl or TTL_DEFAULT)
+
+        caller = Caller()
+        user = work.enter(guard._stream.channel.process, lambda: caller.runs_elsewhere() and guard.is_held())
+        renewing = create_untraced_task(connection.tracer, guard.keep())
         try:
+            if work.refuses_locks:
+                raise Error("closed", "this client was closed")
             yield guard
         except asyncio.CancelledError:
             renewing.cancel()
-            await self.lock.connection.undo(guard.release())
+            await connection.undo(guard.release())
             raise
         except BaseException:
             renewing.cancel()
@@ -155,40 +166,47 @@ class Acquisition(ABC, Generic[G]):
             with suppress(Error):
                 await guard.release()
             raise
-        renewing.cancel()
-        # A forked child that leaves the block must not release what its parent holds.
-        if not guard._is_released and not guard._stream.is_inherited():
-            await guard.release()
+        else:
+            renewing.cancel()
+            # A forked child that leaves the block must not release what its parent holds.
+            if not guard._is_released and not guard._stream.is_inherited():
+                await guard.release()
+        finally:
+            work.leave(user)
 
-    async def _acquire(self, until: float, ttl: float) -> G:
-        own, is_first = self.lock.request, True
+    async def _acquire(self, until: float, overrun: float, ttl: float) -> G:
+        own, is_first, backoff = self.lock.request, True, pauses(FULL_QUEUE_BACKOFF)
         while True:
             try:
-                return await self._request(own, until, ttl)
+                return await self._request(own, until, overrun, ttl)
             except Error as error:
                 # An older sidecar ends a wait after an hour. After the last three codes, the lock request has ended
                 # with the connection or the sidecar's session.
                 is_retryable = error.code in ("lock_held", "token_unknown", "session_unknown", "expired")
-                has_time = time.monotonic() < until or (is_first and error.code == "token_unknown")
-                if not (is_retryable and has_time):
+                has_time = now() < until or (is_first and error.code == "token_unknown")
+                if _is_queue_full(error):
+                    if not has_time:
+                        raise Error("lock_held", error.message, "later") from None
+                    await asyncio.sleep(min(next(backoff), until - now()))
+                elif not (is_retryable and has_time):
                     raise
-                if error.code != "lock_held":
+                elif error.code != "lock_held":
                     await asyncio.sleep(CALL_BACKOFF.longest_pause)
             own, is_first = None, False
 
-    async def _request(self, own: RequestId | None, until: float, ttl: float) -> G:
+    async def _request(self, own: RequestId | None, until: float, overrun: float, ttl: float) -> G:
         """Acquires the lock, across broken connections."""
         connection, sent_at = self.lock.connection, now()
 
         def time_left() -> float:
-            return min(until - time.monotonic() + connection.timeout, TIMEOUT_MAX)
+            return min(until - now() + overrun, TIMEOUT_MAX)
 
         async def attempt(within: float) -> tuple[v1.AcquireResponse, Call] | Error:
             try:
-                return await self._attempt(ids, until, ttl, within)
+                return await self._attempt(ids, until, overrun, ttl, within)
             except Error as error:
                 # This outcome is final, even after an attempt with an unknown one.
-                if error.code == "lock_held":
+                if error.code == "lock_held" or _is_queue_full(error):
                     return error
                 raise
 
@@ -211,10 +229,12 @@ class Acquisition(ABC, Generic[G]):
                 raise
         return guard
 
-    async def _attempt(self, ids: WriteId, until: float, ttl: float, within: float) -> tuple[v1.AcquireResponse, Call]:
+    async def _attempt(
+        self, ids: WriteId, until: float, overrun: float, ttl: float, within: float
+    ) -> tuple[v1.AcquireResponse, Call]:
         """Sends one acquire request, and withdraws it unless it returns the grant with the stream that holds it."""
         connection = self.lock.connection
-        wait = min(max(until - time.monotonic(), 0), WAIT_MS_MAX / 1_000)
+        wait = min(max(until - now(), 0), WAIT_MS_MAX / 1_000)
         acquire = v1.AcquireRequest(
             lock=self.lock.name,
             partition_group=self.lock.partition_group,
@@ -236,7 +256,7 @@ class Acquisition(ABC, Generic[G]):
             result = stream.submit(operation)
             try:
                 # This wait leaves the result alone when it is cancelled, so that a late grant is seen.
-                await asyncio.wait((result,), timeout=wait + connection.timeout)
+                await asyncio.wait((result,), timeout=wait + overrun)
             except asyncio.CancelledError:
                 await withdraw()
                 raise
@@ -268,6 +288,11 @@ class ShareAcquisition(Acquisition[Share]):
             await connection.undo(Lease(self.lock, grant, 0, stream).release())
             raise unsupported(connection.endpoint, "shares of a lock, which semaphores and read locks need")
         return Share(self.lock, grant, until, stream, self.permits)
+
+
+def _is_queue_full(error: Error) -> bool:
+    """Other limits have the same code, and waiting does not end them. The text is part of the replicated state."""
+    return error.code == "limit_reached" and " waiters, " in error.message
 
 
 def lock_from_wire(lock: v1.Lock) -> LockInfo:

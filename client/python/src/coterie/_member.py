@@ -291,7 +291,10 @@ class Member:
         await self._changes.until(self._has_ended)
 
     async def leave(self) -> None:
-        """Leaves the group. The end of the `Group.join` block does this for you."""
+        """Leaves the group. The end of the `Group.join` block does this for you.
+
+        It first cancels the work of `lead`, and waits for that up to the client's timeout.
+        """
         if self._stream.call.is_inherited():
             return
         lost = self._has_ended()
@@ -301,6 +304,8 @@ class Member:
         # If the call fails or is cancelled, the membership ends with the stream.
         with closing(self._stream), suppress(Error):
             if not lost:
+                stopping = (run for run in self._runs if not run.is_hung and not run.encloses_caller())
+                await all_returned(stopping, within=self._connection.timeout)
                 message = v1.LeaveRequest(group=self._group, partition_group=self._partition_group, member=self.id)
                 await self._connection.write("Groups/Leave", message, v1.LeaveResponse, within=CALL_TIMEOUT)
 

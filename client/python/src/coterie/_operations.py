@@ -11,12 +11,12 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
 from collections import deque
 from typing import Any
 
 from google.protobuf.message import DecodeError, Message
 
+from coterie._clock import now
 from coterie._error import Error, for_request, from_failure, no_response
 from coterie._http2 import WIDE_WINDOW, Channel
 from coterie._methods import METHODS, RESULT_FIELDS
@@ -119,7 +119,7 @@ class OperationStream:
             self.call.send(batch)
 
     def _next_batch(self) -> bytes:
-        batch, size, now = v1.OperationBatch(), 0, time.monotonic()
+        batch, size, sent_at = v1.OperationBatch(), 0, now()
         add, queued, sent = batch.operations.add, self._queued, self._sent
         while self._cancelled:
             add(id=self._cancelled.pop(), cancel=v1.Cancel())
@@ -133,7 +133,7 @@ class OperationStream:
             size += operation.size
             fields: dict[str, Any] = {
                 "id": operation.id,
-                "timeout_ms": timeout_to_wire(operation.timeout or operation.deadline - now),
+                "timeout_ms": timeout_to_wire(operation.timeout or operation.deadline - sent_at),
                 operation.field: operation.message,
             }
             if operation.ids is not None:
@@ -191,15 +191,15 @@ class OperationStream:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_at = deadline
-        self._timer = self._loop.call_later(max(deadline - time.monotonic(), EXPIRY_STEP), self._expire)
+        self._timer = self._loop.call_later(max(deadline - now(), EXPIRY_STEP), self._expire)
 
     def _expire(self) -> None:
         """Fails the operations whose deadline has passed. A sent one counts as in flight until its result arrives."""
-        now, earliest = time.monotonic(), math.inf
+        checked_at, earliest = now(), math.inf
         for operation in (*self._sent.values(), *self._queued):
             if operation.result.done():
                 continue
-            if operation.deadline > now:
+            if operation.deadline > checked_at:
                 earliest = min(earliest, operation.deadline)
             elif operation.id:
                 _fail(operation, no_response(operation.ids))

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 from ._client import connections_from_env
 from .testing import Sidecar
 
+# freezegun replaces every global that is the function itself.
+_real_monotonic = partial(time.monotonic)
+
 
 @pytest.fixture
 def coterie_sidecar(monkeypatch: pytest.MonkeyPatch) -> Iterator[Sidecar]:
     """A new, empty Coterie sidecar. Every `Client.from_env()` calls it, also an earlier one or a child process's."""
+    # The sidecar's leases run out in real time. Under freezegun, an event loop would never renew them.
+    monkeypatch.setattr(asyncio.BaseEventLoop, "time", lambda _: _real_monotonic())
     with Sidecar() as sidecar:
         monkeypatch.setenv("COTERIE_ENDPOINT", sidecar.endpoint)
         monkeypatch.delenv("COTERIE_SOCKET", raising=False)

@@ -393,6 +393,10 @@ class Submitted:
     _end: v1.TaskState | None = field(default=None, repr=False, compare=False)
     """The outcome, if the response to the submission included it. The queue may not store it any more."""
 
+    def _json_value(self) -> int:
+        """A handler may return the task that it has submitted."""
+        return self.id
+
     async def end(self) -> bytes | None:
         """Waits until a consumer has settled the task, and returns the reply, if any.
 
@@ -520,6 +524,10 @@ class TypedSubmitted(Generic[R]):
     def id(self) -> int:
         """The task's ID within its queue."""
         return self._submitted.id
+
+    def _json_value(self) -> int:
+        """A handler may return the task that it has submitted."""
+        return self.id
 
     async def end(self) -> R:
         """Waits like `Submitted.end`, and decodes the reply. The codec reads a missing reply as no bytes."""

@@ -6,11 +6,11 @@ Such a sidecar delivers tasks with `max_attempts` 0, and rejects a wait with `no
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 
 from coterie import group_event, map_event
+from coterie._clock import now
 from coterie._consumer import Task
 from coterie._entrant import until_open
 from coterie._entries import MapEntries
@@ -78,12 +78,12 @@ async def wait_for_number(entries: MapEntries, key: str, is_reached: Callable[[i
 async def lacks_barriers(group: Handle) -> bool:
     """An entrant must know this before it joins: a later watch could miss members that have passed and left."""
     probe = v1.WaitForMembersRequest(group=group.name, partition_group=group.partition_group, members=1, wait_ms=1)
-    deadline = time.monotonic() + group.connection.timeout
+    deadline = now() + group.connection.timeout
     try:
         await group.connection.read("Groups/WaitForMembers", probe, v1.WaitForMembersResponse)
     except Error as error:
         # The client's own timeout has the same code as the end of the wait.
-        if error.code not in ("deadline_exceeded", "not_in_this_version") or time.monotonic() >= deadline:
+        if error.code not in ("deadline_exceeded", "not_in_this_version") or now() >= deadline:
             raise
         return error.code == "not_in_this_version"
     return False

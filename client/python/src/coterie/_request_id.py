@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
-import time
 from dataclasses import dataclass
 from uuid import UUID, uuid4
+
+from coterie._clock import unix_ns
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +63,7 @@ class ClientIdSlots:
             slot = self._slot = next((other for other in self._slots.values() if other.has_capacity()), None) or _Slot()
             self._slots[slot.client] = slot
 
-        if (millisecond := time.time_ns() // 1_000_000) > self._millisecond:
+        if (millisecond := unix_ns() // 1_000_000) > self._millisecond:
             self._millisecond = millisecond
             self._last = millisecond << 80 | VERSION_AND_VARIANT | int.from_bytes(os.urandom(10)) & RANDOM_BITS
         self._last += 1

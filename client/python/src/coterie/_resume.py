@@ -78,7 +78,7 @@ class ReconnectingIterator(ABC, Generic[A, T]):
                 self._was_open |= await stream.opened()
                 response = await stream.next()
             except Error as error:
-                if error.retry == "never":
+                if self._is_final(error):
                     await self.aclose()
                     if self._was_open and error.code in self.ends:
                         continue
@@ -90,6 +90,10 @@ class ReconnectingIterator(ABC, Generic[A, T]):
                 self._failures = 0
                 self._ready.extend(self._decode(response))
         return self._ready.popleft()
+
+    def _is_final(self, error: Error) -> bool:
+        """Returns whether the stream stays closed after this error."""
+        return error.retry == "never"
 
     async def _on_broken(self) -> None:
         self._close()

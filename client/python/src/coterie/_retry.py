@@ -6,11 +6,11 @@ import asyncio
 import itertools
 import math
 import random
-import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from typing import TypeVar
 
+from coterie._clock import now
 from coterie._error import Error
 from coterie._types import PERIOD_MS_MAX, milliseconds
 from coterie.v1 import coterie_pb2 as v1
@@ -100,14 +100,14 @@ async def retry(operation: Callable[[], Awaitable[T]], policy: RetryPolicy = DEF
     apply the write twice: use `with_request` for it. The whole operation runs again, including the writes that had
     succeeded and the messages that it had sent.
     """
-    deadline = time.monotonic() + (math.inf if policy.total_time is None else policy.total_time)
+    deadline = now() + (math.inf if policy.total_time is None else policy.total_time)
     attempt = 1
     while True:
         try:
             return await operation()
         except Error as error:
             pause = policy.pause(attempt)
-            is_last = attempt == policy.attempts or time.monotonic() + pause > deadline
+            is_last = attempt == policy.attempts or now() + pause > deadline
             if error.retry == "never" or error.code == "unknown" or is_last:
                 raise
         await asyncio.sleep(pause)

@@ -82,19 +82,16 @@ class Run(Generic[T]):
             self.task.get_loop().call_later(CANCEL_WAIT, self._check_return)
         return True
 
-    def stop(self) -> asyncio.Future[None]:
-        """Cancels the run from any event loop, and returns a future for its end."""
-        loop = asyncio.get_running_loop()
-        ended: asyncio.Future[None] = loop.create_future()
+    def encloses_caller(self) -> bool:
+        """Returns whether the caller has this run's context, and so must not wait for its end."""
+        return self in _enclosing.get()
 
-        def report(_: object) -> None:
-            # The loop may be closed.
-            with suppress(RuntimeError):
-                loop.call_soon_threadsafe(ended.set_result, None)
-
-        self.task.get_loop().call_soon_threadsafe(self.task.add_done_callback, report)
+    def stop(self) -> bool:
+        """Cancels the run from any event loop, unless it encloses the caller. Returns whether it did."""
+        if self.encloses_caller():
+            return False
         self.task.get_loop().call_soon_threadsafe(self.cancel)
-        return ended
+        return True
 
     def _check_return(self) -> None:
         if not self.task.done():
@@ -187,24 +184,3 @@ async def until_cancelled() -> None:
     if (run := current_run()) is None:
         raise RuntimeError("until_cancelled() needs the context of a leader's work, a shard's work or a handler")
     await run.cancellation.wait()
-
-
-class RunningWork:
-    """The work of one client's leaders and shard owners, which must stop before the client closes."""
-
-    def __init__(self) -> None:
-        self.is_closing = False
-        self._running: set[Run[Any]] = set()
-
-    def add(self, run: Run[Any]) -> None:
-        self._running.add(run)
-        run.task.add_done_callback(lambda _: self._running.discard(run))
-
-    def stop(self) -> list[asyncio.Future[None]]:
-        """Stops all work that can respond. That excludes the work which calls this."""
-        self.is_closing = True
-        return [
-            run.stop()
-            for run in tuple(self._running)
-            if run.process is _fork.current() and run.task.get_loop().is_running() and run not in _enclosing.get()
-        ]

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
+from coterie._clock import now
 from coterie._error import Error, for_request, no_response
 from coterie._http2 import Call
 
@@ -31,14 +31,14 @@ class Stream(Generic[A]):
         self.call = call
         self._changed = changed
         self._answer = answer
-        self._open_by = time.monotonic() + open_within
+        self._open_by = now() + open_within
 
     async def opened(self) -> bool:
         """Waits until the sidecar has accepted or rejected the stream. `next` raises the rejection."""
         call = self.call
         if not (call.is_accepted or call.is_ended):
             try:
-                async with asyncio.timeout(self._open_by - time.monotonic()):
+                async with asyncio.timeout(self._open_by - now()):
                     while not (call.is_accepted or call.is_ended):
                         await self._change()
             except TimeoutError:

@@ -14,7 +14,7 @@ import asyncio
 import uuid
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
-from functools import partial
+from functools import cache, partial
 from typing import Any, TypeVar
 
 from coterie import _fork
@@ -25,7 +25,7 @@ from coterie._handle import GroupPart, Handle
 from coterie._heartbeat import Heartbeat, Hold
 from coterie._http2 import Call
 from coterie._job import Job, TaskHandler
-from coterie._log import quoted
+from coterie._log import log, quoted
 from coterie._monitor import CALL_TIMEOUT
 from coterie._retry import RetryPolicy
 from coterie._run import CANCEL_WAIT, Run, all_returned
@@ -53,6 +53,7 @@ class Worker:
         self._confirm_timeout_ms = confirm_timeout_to_wire(confirm_timeout)
         self._handlers: dict[str, TaskHandler[Any, Any]] = {}
         self._is_running = False
+        self._was_stopped = False
         self._stopping = asyncio.Event()
 
     def handle(  # noqa: PLR0913
@@ -90,7 +91,8 @@ class Worker:
     async def run(self) -> None:
         """Runs the handlers until `stop`. Cancelling this cancels the handlers without a grace time.
 
-        Fails with `group_unknown` if the group does not exist or is deleted. A broken connection is no error.
+        It waits for a group that does not exist yet, and fails with `group_unknown` if the group is deleted. A broken
+        connection is no error. `Client.close` stops the worker like `stop`, and this call then fails with `closed`.
 
         A child that is forked meanwhile has the default action for SIGTERM, so that a pool of processes can end it.
         """
@@ -100,12 +102,21 @@ class Worker:
             raise RuntimeError("the worker is already running")
         if self._stopping.is_set():
             return
+        work, loop = self._group.connection.work, asyncio.get_running_loop()
+        if work.is_closing:
+            raise Error("closed", "this client was closed")
+
+        warn_once = cache(lambda: log.warning("waiting for the group group=%s", quoted(self._group.name)))
+        queues = [_QueueRunner(handler, self._stopping, warn_once) for handler in self._handlers.values()]
+
+        def on_close() -> bool:
+            loop.call_soon_threadsafe(self._stopping.set)
+            return not any(queue.encloses_caller() for queue in queues)
+
         self._is_running = True
+        user = work.enter(_fork.current(), on_close)
         try:
-            runners = [
-                detach(_QueueRunner(handler, self._stopping).run(self._grace, self._confirm_timeout_ms))
-                for handler in self._handlers.values()
-            ]
+            runners = [detach(queue.run(self._grace, self._confirm_timeout_ms)) for queue in queues]
             try:
                 with _fork.current().running(self):
                     await asyncio.wait(runners)
@@ -115,7 +126,10 @@ class Worker:
                 await asyncio.wait(runners)
             for runner in runners:
                 runner.result()
+            if not self._was_stopped:
+                raise Error("closed", "this client was closed")
         finally:
+            work.leave(user)
             self._is_running = False
 
     def stop(self) -> None:
@@ -124,13 +138,27 @@ class Worker:
         The worker starts no new task. Running handlers get the grace time to finish, and are then cancelled. Unfinished
         tasks go to other consumers without using an attempt, and `run` returns.
         """
+        self._was_stopped = True
         self._stopping.set()
+
+
+class _WorkerConsumer(Consumer):
+    """With `on_missing`, it waits for a group that it has never seen, because pods start in any order."""
+
+    on_missing: Callable[[], None] | None = None
+
+    def _is_final(self, error: Error) -> bool:
+        if error.code == "group_unknown" and not self._was_open and self.on_missing is not None:
+            self.on_missing()
+            return False
+        return super()._is_final(error)
 
 
 class _QueueRunner:
     """Consumes one queue during one `Worker.run`."""
 
-    def __init__(self, handler: TaskHandler[Any, Any], stopping: asyncio.Event) -> None:
+    def __init__(self, handler: TaskHandler[Any, Any], stopping: asyncio.Event, on_missing: Callable[[], None]) -> None:
+        self._on_missing: Callable[[], None] | None = on_missing
         self._handler = handler
         self._queue = handler.queue
         self._stopping = stopping
@@ -145,13 +173,18 @@ class _QueueRunner:
             while not self._stopping.is_set():
                 # A drained tag gets no task again.
                 tag = str(uuid.uuid4())
-                async with Consumer(self._queue, self._handler.concurrency, 0, tag, confirm_timeout_ms) as consumer:
+                consumer = _WorkerConsumer(self._queue, self._handler.concurrency, 0, tag, confirm_timeout_ms)
+                consumer.on_missing, self._on_missing = self._on_missing, None
+                async with consumer:
                     await self._consume(consumer, tag, grace)
                 await self._changes.until(lambda: stopped.done() or not self._is_stuck())
         finally:
             stopped.cancel()
             for processing in self._slots:
                 processing.cancel()
+
+    def encloses_caller(self) -> bool:
+        return any(run.encloses_caller() for run in tuple(self._slots.values()))
 
     def _is_full(self) -> bool:
         return len(self._slots) >= self._handler.concurrency

@@ -17,13 +17,13 @@ import inspect
 import math
 import os
 import threading
-import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Generic, TypeVar
 
 from coterie import _fork, _run
 from coterie._callback import describe
+from coterie._clock import now
 from coterie._error import Error
 from coterie._log import log, quoted
 from coterie.sync import _loop
@@ -76,7 +76,7 @@ def timeout(seconds: float | None) -> Iterator[None]:
     A call that is not done by then is cancelled, and raises `TimeoutError`. Other code is not interrupted. A call that
     releases or closes something gets a second even after that. With 0, a call only returns what has already arrived.
     """
-    token = _deadline.set(min(_deadline.get(), math.inf if seconds is None else time.monotonic() + seconds))
+    token = _deadline.set(min(_deadline.get(), math.inf if seconds is None else now() + seconds))
     try:
         yield
     finally:
@@ -123,7 +123,7 @@ def run(work: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[object]]
 
 def run_cleanup(work: Callable[[], Awaitable[T]]) -> T:
     """Runs `work()` like `run`, even after the caller's cancellation, and briefly after its timeout."""
-    return _Call(work, None, max(_deadline.get(), time.monotonic() + INTERRUPT_WAIT), None).run()
+    return _Call(work, None, max(_deadline.get(), now() + INTERRUPT_WAIT), None).run()
 
 
 def run_to_its_end(work: Callable[[], Awaitable[T]]) -> T:
@@ -178,7 +178,7 @@ class _Call(Generic[T]):
             return self.inbox.get()
         try:
             # The loop enforces the deadline, unless a codec blocks it or a cleanup takes long.
-            return self.inbox.get(timeout=max(self._deadline - time.monotonic(), 0) + INTERRUPT_WAIT)
+            return self.inbox.get(timeout=max(self._deadline - now(), 0) + INTERRUPT_WAIT)
         except Empty:
             raise TimeoutError from None
 
@@ -196,7 +196,7 @@ class _Call(Generic[T]):
         assert self._work is not None
         if self._deadline == math.inf:
             return await self._work()
-        async with asyncio.timeout(self._deadline - time.monotonic()):
+        async with asyncio.timeout(self._deadline - now()):
             return await self._work()
 
     def _forget(self) -> None:
@@ -208,7 +208,7 @@ class _Call(Generic[T]):
             return
         finished: Inbox[object] = new_inbox()
         thread.loop.call_soon_threadsafe(lambda: thread.spawn(self._abandon()).add_done_callback(finished.put))
-        if time.monotonic() < self._deadline:
+        if now() < self._deadline:
             with suppress(Empty):
                 finished.get(timeout=wait)
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import threading
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 import coterie as aio
 from coterie._client import DEFAULT_ENDPOINT, endpoint_from_env
+from coterie._closing import for_thread
 from coterie.sync import _loop
 from coterie.sync._call import run_cleanup
 from coterie.sync._group import Group
@@ -46,10 +49,10 @@ class Client(Wrapper[aio.Client]):
     locks = blocking(aio.Client.locks)
     queues = blocking(aio.Client.queues)
 
-    def close(self) -> None:
-        """Closes the connection. That ends the client's streams, memberships and locks, and other threads' calls."""
+    def close(self, *, grace: float | None = None) -> None:
+        """Waits for other threads to leave their locks, and then ends all calls; see `coterie.Client.close`."""
         if _loop.is_usable():
-            run_cleanup(self._inner.close)
+            run_cleanup(partial(for_thread, threading.get_ident(), partial(self._inner.close, grace=grace)))
 
     def __enter__(self) -> Self:
         return self

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from abc import ABC, abstractmethod
 from contextlib import AbstractContextManager
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import Generic, TypeVar
 
 import coterie as aio
@@ -56,8 +57,8 @@ class Acquirable(LockHandle[H], ABC, Generic[H, G]):
 
     def __init__(self, inner: H) -> None:
         super().__init__(inner)
-        self._entered: dict[int, list[AbstractContextManager[G, None]]] = {}
-        """The open blocks of each thread."""
+        self._entered: dict[AbstractContextManager[G, None], tuple[FrameType, int]] = {}
+        """The open blocks, each with the frame and the thread that have entered it."""
 
     @abstractmethod
     def _block(self) -> AbstractContextManager[G, None]: ...
@@ -65,19 +66,21 @@ class Acquirable(LockHandle[H], ABC, Generic[H, G]):
     def __enter__(self) -> G:
         context = self._block()
         guard = context.__enter__()
-        self._entered.setdefault(threading.get_ident(), []).append(context)
+        self._entered[context] = sys._getframe(1), threading.get_ident()
         return guard
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        thread = threading.get_ident()
-        if thread not in self._entered:
+        # A generator, such as a dependency of FastAPI, may change its thread. An `ExitStack` changes the frame.
+        entered, caller = self._entered.copy().items(), sys._getframe(1)
+        own = [context for context, (frame, _) in entered if frame is caller]
+        own = own or [context for context, (_, thread) in entered if thread == threading.get_ident()]
+        if not own:
             raise RuntimeError("another thread entered this block; use `with handle.acquire()` to cross threads")
-        context = self._entered[thread].pop()
-        if not self._entered[thread]:
-            del self._entered[thread]
-        context.__exit__(kind, error, trace)
+
+        del self._entered[own[-1]]
+        own[-1].__exit__(kind, error, trace)
 
 
 class Lock(Acquirable[aio.Lock, LockGuard]):

@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from coterie import _fork
+from coterie._clock import now
 from coterie._error import Error
 from coterie._unpatched import has_eventlet_patches, original, start_thread
 from coterie.sync._inbox import Inbox, new_inbox
@@ -56,12 +57,19 @@ class _Selector(selectors.BaseSelector):
         return self._keys
 
 
+class _Loop(asyncio.SelectorEventLoop):
+    """Its timers renew leases, so they must run under a test's fake clock too."""
+
+    def time(self) -> float:
+        return now()
+
+
 class LoopThread:
     """An event loop in a thread of its own."""
 
     def __init__(self) -> None:
         self.process = _fork.current()
-        self.loop = asyncio.SelectorEventLoop(_Selector())
+        self.loop = _Loop(_Selector())
         self._tasks: set[asyncio.Task[Any]] = set()
         # The exit of a forked child destroys the parent's pending tasks, which is no error.
         self.loop.set_exception_handler(lambda loop, context: self.is_own() and loop.default_exception_handler(context))

@@ -54,6 +54,7 @@ class Submitted(Wrapper[aio.Submitted]):
     id = Field[int]()
     end = blocking(aio.Submitted.end)
     ends = blocking(aio.Submitted.ends)
+    _json_value = direct(aio.Submitted._json_value)
 
     @property
     def queue(self) -> Queue:
@@ -65,6 +66,10 @@ class TypedSubmitted(Wrapper[aio.TypedSubmitted[R]], Generic[R]):
     """A handle to a submitted task whose reply has the type `R`."""
 
     id = Field[int]()
+
+    def _json_value(self) -> int:
+        """A handler may return the task that it has submitted."""
+        return self.id
 
     def end(self) -> R:
         """Waits like `Submitted.end`, and decodes the reply."""

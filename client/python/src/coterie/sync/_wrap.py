@@ -6,6 +6,7 @@ import functools
 import inspect
 import os
 import sys
+import threading
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ContextDecorator, contextmanager, suppress
@@ -13,6 +14,7 @@ from types import TracebackType
 from typing import Any, Concatenate, Generic, Never, NoReturn, ParamSpec, Self, TypeVar, cast, overload
 
 from coterie._block import not_entered
+from coterie._closing import for_thread
 from coterie._error import Error, inherited
 from coterie._handle import Handle as AsyncHandle
 from coterie._request_id import RequestId
@@ -178,7 +180,8 @@ class _Block(AbstractContextManager[T, None], ContextDecorator):
 @contextmanager
 def _hold(create: Callable[[], AbstractAsyncContextManager[T]], wrap: Callable[[T], W]) -> Iterator[W]:
     context, process = create(), os.getpid()
-    held = run(context.__aenter__, undo=lambda _: context.__aexit__(None, None, None))
+    enter = functools.partial(for_thread, threading.get_ident(), context.__aenter__)
+    held = run(enter, undo=lambda _: context.__aexit__(None, None, None))
     try:
         yield wrap(held)
     except BaseException:
