@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import ast
 import asyncio
+import logging
 import os
+import pickle
 import re
 import subprocess
 import sys
@@ -16,7 +18,7 @@ from uuid import RFC_4122, UUID
 import pytest
 from support import ROOT
 
-from coterie import Client, Error
+from coterie import Client, Error, RequestId, sync
 from coterie._request_id import SPAN_MAX, ClientIdSlots
 
 HERE = ROOT / "client/python"
@@ -70,6 +72,7 @@ def test_no_modules_import_each_other_in_a_circle_not_even_for_types() -> None:
 
 def test_the_code_passes_mypy() -> None:
     paths = [HERE / "src", HERE / "tests", ROOT / "examples/python", ROOT / "tests/bench/generators/python"]
+    paths.append(ROOT / "examples/fastapi")
     command = [sys.executable, "-m", "mypy", *map(str, paths)]
     checked = subprocess.run(command, cwd=HERE, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
@@ -77,7 +80,7 @@ def test_the_code_passes_mypy() -> None:
 
 def test_the_code_passes_ruff() -> None:
     command = [sys.executable, "-m", "ruff", "check", "--no-cache", "--config", "pyproject.toml", "."]
-    command.append(str(ROOT / "tests/bench/generators/python"))
+    command += [str(ROOT / "tests/bench/generators/python"), str(ROOT / "examples/fastapi")]
     checked = subprocess.run(command, cwd=HERE, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
@@ -159,3 +162,24 @@ async def test_a_forked_child_does_not_keep_the_membership_or_the_lock_of_its_de
             assert parent.wait() == 0
             async with clients[0].group(name).join() as member, clients[0].lock(name):
                 await member.elected()
+
+
+def test_an_error_reaches_another_process_whole() -> None:
+    error = Error("unknown", "no response", "later", RequestId(UUID(int=1), UUID(int=2)))
+    error.add_note("order 7")
+    copy = pickle.loads(pickle.dumps(error))
+    assert (str(copy), vars(copy)) == (str(error), vars(error))
+
+
+def test_no_repr_log_or_error_shows_the_api_token(
+    endpoints: list[str], name: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.DEBUG)
+    monkeypatch.setenv("COTERIE_TOKEN", "sesame")
+    with sync.Client(endpoints[0]) as client, client.lock(name) as guard:
+        assert "sesame" not in repr([client, vars(client), client.map(name), guard]) + caplog.text
+
+    monkeypatch.setenv("COTERIE_TOKEN", "open\nsesame")
+    with pytest.raises(ValueError, match="COTERIE_TOKEN") as refused:
+        Client(endpoints[0])
+    assert "sesame" not in str(refused.value)
