@@ -20,6 +20,8 @@ const ADDITIONS = new Set([
   "Schedule.forbidOverlap",
   "Shards.failures",
 ]);
+/** The messages that no application sees. All others with a bigint get a `toJSON`. */
+const INTERNAL = /^(?!Add|Status|Transact).*Response$|Event$|^(DirectMessage|OwnedShards?|SelfState|Task|TaskState)$/;
 const SCALARS = {
   string: ["string", '""'],
   bytes: ["Buffer", "EMPTY"],
@@ -134,6 +136,7 @@ function decoder(type) {
     const [variants, plain] = [true, false].map((wanted) => fields.filter(([field]) => isVariant(field) === wanted));
     const member = ([field, kind]) => `\n${doc(field)}${field.name}${isAddition(field) ? "?" : ""}: ${kind};`;
 
+    const isLoggable = !INTERNAL.test(type.name) && fields.some(([, kind]) => kind.startsWith("bigint"));
     const cases = variants.map((variant) => `{ kind: "${variant[0].name}"; ${member(variant)} }`);
     const union = cases.length ? ` & ({ kind?: undefined } | ${cases.join(" | ")})` : "";
     types.push(`${doc(type)}export type ${type.name} = {${plain.map(member).join("")}\n}${union};`);
@@ -143,7 +146,7 @@ function decoder(type) {
       "while (reader.pos < end) { const tag = reader.uint32(); switch (tag) {",
       ...fields.map(([field, , , read]) => `${labels(field)} ${read}; break;`),
       "default: reader.skipType(tag & 7); } }",
-      "return message; }",
+      isLoggable ? "return loggable(message); }" : "return message; }",
     );
   });
 }
@@ -170,6 +173,7 @@ for (const service of api.nestedArray.filter(
 const header = "// Written by scripts/generate.mjs. Do not edit.";
 const imports = [
   'import type { Reader, Writer } from "protobufjs/minimal";',
+  'import { loggable } from "../json";',
   'import { EMPTY, read, write } from "../transport/fields";',
   'import type * as types from "./messages";',
 ];

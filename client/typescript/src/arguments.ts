@@ -1,5 +1,5 @@
 // Checks for what the compiler cannot see in plain JavaScript. The encoders check the fields of requests.
-import { inspect } from "node:util";
+import { util } from "./builtins";
 import { CoterieError, type RequestId } from "./errors";
 import type { Consistency } from "./generated/messages";
 
@@ -25,7 +25,7 @@ export const READ = ["signal", "consistency"] as const;
 export const WRITE = ["signal", "requestId"] as const;
 
 export function invalid(name: string, rule: string, value: unknown): CoterieError {
-  const given = inspect(value, { depth: -1, maxStringLength: 80 });
+  const given = util.inspect(value, { depth: -1, maxStringLength: 80 });
   return new CoterieError("invalid_argument", `${name}: must be ${rule}, not ${given}`);
 }
 

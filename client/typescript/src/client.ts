@@ -48,8 +48,8 @@ export class Client implements AsyncDisposable {
     const logger = options.logger ?? console;
     checkNumber("timeoutMs", timeoutMs, 1, TIMEOUT_MS_MAX);
     // The message must not quote the secret.
-    if (typeof token !== "string" || /[^ -~]/.test(token.trim()))
-      throw new CoterieError("invalid_argument", "token: must be one line of ASCII text");
+    if (typeof token !== "string" || /[^\t -~\x80-\uffff]/.test(token.trim()))
+      throw new CoterieError("invalid_argument", "token: must be one line of text without control characters");
     if (typeof logger.warn !== "function") throw invalid("logger", "an object with the method warn", logger);
     if (tracer && typeof tracer.detach !== "function") throw invalid("tracer", "the result of otelTracer()", tracer);
 

@@ -1,5 +1,6 @@
-import { types } from "node:util";
 import { checkFunction, invalid } from "./arguments";
+import { util } from "./builtins";
+import { parse, stringify } from "./json";
 
 /** A value to store or send. Text is encoded as UTF-8. */
 export type Value = string | Uint8Array;
@@ -19,12 +20,16 @@ export interface CodecOptions<T, R> {
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 
-/** JSON. An empty value and `undefined` are `null`. `validate` checks each decoded value, as a schema's `parse` does. */
+/**
+ * JSON. An empty value and `undefined` are `null`. `validate` checks each decoded value, as a schema's `parse` does.
+ *
+ * A `bigint` is written as an integer. An integer is read as a `bigint` only if a number would change its digits.
+ */
 export function jsonCodec<T = unknown>(validate = (value: unknown) => value as T): Codec<T> {
   checkFunction("validate", validate);
   return {
-    encode: (value) => JSON.stringify(value ?? null),
-    decode: (bytes) => validate(JSON.parse(utf8.decode(bytes).trim() || "null")),
+    encode: (value) => stringify(value ?? null),
+    decode: (bytes) => validate(parse(utf8.decode(bytes).trim() || "null")),
   };
 }
 
@@ -35,7 +40,7 @@ export const textCodec: Codec<string> = { encode: (value) => value, decode: (byt
 export const bytesCodec: Codec<Uint8Array> = { encode: (value) => value, decode: (bytes) => bytes };
 
 export function checkValue(name: string, value: unknown): Value {
-  if (typeof value === "string" || types.isUint8Array(value)) return value;
+  if (typeof value === "string" || util.types.isUint8Array(value)) return value;
   throw invalid(name, "a string or a Uint8Array", value);
 }
 

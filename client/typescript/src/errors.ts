@@ -1,4 +1,4 @@
-import { inspect, types } from "node:util";
+import { util } from "./builtins";
 
 /** Whether the same request can succeed. */
 export type RetryAdvice = "now" | "later" | "never";
@@ -37,12 +37,32 @@ export class CoterieError extends Error {
   ) {
     super(message);
   }
+
+  /** @internal `JSON.stringify` leaves out the message of a plain error. */
+  toJSON(): object {
+    return { ...this, message: this.message };
+  }
 }
 
 /** Throw this in a worker's handler to make its task a dead letter at once. The message is the reason. */
 export class PermanentError extends Error {
   override readonly name = "PermanentError";
 }
+
+/** Makes `instanceof` accept the errors of every copy of this package. Next.js bundles one for each entry point. */
+function shareAcrossCopies(type: { prototype: Error }, name: string): void {
+  const brand = Symbol.for(`@coterie/client.${name}`);
+  Object.defineProperty(type.prototype, brand, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      // An application's subclass inherits this method, and must match only its own instances.
+      return this === type ? brand in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+    },
+  });
+}
+
+shareAcrossCopies(CoterieError, "CoterieError");
+shareAcrossCopies(PermanentError, "PermanentError");
 
 /** Returns whether a thrown value is a {@link CoterieError} with one of these codes. */
 export function hasCode<C extends string>(error: unknown, ...codes: C[]): error is CoterieError & { code: C } {
@@ -69,8 +89,8 @@ export function ignore(): undefined {
 }
 
 export function messageOf(error: unknown): string {
-  if (error instanceof Error || types.isNativeError(error)) return error.message || error.name;
-  return typeof error === "string" ? error : inspect(error);
+  if (error instanceof Error || util.types.isNativeError(error)) return error.message || error.name;
+  return typeof error === "string" ? error : util.inspect(error);
 }
 
 export function fromSidecar(code: string, message: string, advice: unknown): CoterieError {

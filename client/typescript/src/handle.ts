@@ -1,9 +1,16 @@
-import { checkOptions, checkText, WRITE, type WriteOptions } from "./arguments";
+import { checkBigInt, checkOptions, checkText, WRITE, type WriteOptions } from "./arguments";
 import type { FenceInput, ReplicationInput } from "./generated/messages";
 import type { Connection } from "./transport/connection";
 
 /** Shows a map that the writer leads a group, or holds a shard, a lock or a task. Each of those has a method `fence()`. */
 export type Fence = Readonly<FenceInput & { token: bigint }>;
+
+/** @internal Also accepts a fence that has travelled as JSON, whose IDs are decimal strings. */
+export function checkFence(fence: Fence): Fence {
+  checkOptions(fence, ["group", "lock", "partitionGroup", "task", "token", "shard", "queue", "sequence"], "fence");
+  const revived = <T>(id: T): T | bigint => (typeof id === "string" && /^\d+$/.test(id) ? BigInt(id) : id);
+  return { ...fence, task: revived(fence.task), token: checkBigInt("fence.token", revived(fence.token)) };
+}
 
 export interface HandleOptions {
   /** The partition group that stores the primitive. Default: the cluster's default. */

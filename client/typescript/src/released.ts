@@ -9,9 +9,9 @@ import { follow } from "./group/watch";
 import { type NumberEntry, numberIn } from "./map/number";
 import type { Task } from "./queue/task";
 import type { Backoff } from "./retry";
+import { now } from "./runtime";
 import { onAbort, outlasts, Scope } from "./signals";
 import type { Connection } from "./transport/connection";
-import { now } from "./validity";
 
 /** The step by which a restore raises the attempt numbers of all tasks. */
 const ATTEMPTS_JUMP = 2 ** 20;

@@ -1,7 +1,7 @@
 import { type CallOptions, checkFunction, checkInteger, checkNumber, checkOptions } from "./arguments";
 import { isTransient } from "./errors";
+import { now } from "./runtime";
 import { sleep } from "./signals";
-import { now } from "./validity";
 
 /** The longest wait or delay that a sidecar accepts: 366 days. */
 export const WAIT_MS_MAX = 366 * 24 * 3_600_000;

@@ -1,4 +1,5 @@
 import { ignore } from "./errors";
+import { startTimer } from "./runtime";
 
 /** The longest delay that a timer of Node.js takes. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -57,10 +58,10 @@ export async function outlasts(delayMs: number, signal: AbortSignal | undefined)
   let timer: NodeJS.Timeout | undefined;
   let unsubscribe: () => void = ignore;
   await new Promise<void>((resolve) => {
-    if (delayMs !== Infinity) timer = setTimeout(resolve, Math.min(Math.max(delayMs, 0), TIMER_MS_MAX));
+    if (delayMs !== Infinity) timer = startTimer(resolve, Math.min(Math.max(delayMs, 0), TIMER_MS_MAX));
     unsubscribe = onAbort(signal, resolve);
   });
-  clearTimeout(timer);
+  timer?.close();
   unsubscribe();
   return !signal?.aborted;
 }

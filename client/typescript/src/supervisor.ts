@@ -5,6 +5,7 @@
 //
 // Each run has its own signal, which is aborted at the latest when the run ends. So whatever the function has left
 // running stops before its claim is released, and before the next run starts.
+import { startTimer } from "./runtime";
 import { onAbort } from "./signals";
 import { ClockedScope } from "./validity";
 
@@ -28,7 +29,7 @@ export async function supervise<T>(
   let timer: NodeJS.Timeout | undefined;
   let isOverdue = false;
   const unsubscribe = onAbort(claim, () => {
-    if (onOverdue) timer = setTimeout(() => onOverdue((isOverdue = true)), CANCEL_WAIT_MS);
+    if (onOverdue) timer = startTimer(() => onOverdue((isOverdue = true)), CANCEL_WAIT_MS);
   });
 
   try {
@@ -39,7 +40,7 @@ export async function supervise<T>(
     return { status: "rejected", reason, isCancelled: claim.aborted };
   } finally {
     unsubscribe();
-    clearTimeout(timer);
+    timer?.close();
     run.abort(RUN_ENDED);
     if (isOverdue) onOverdue?.(false);
   }

@@ -1,9 +1,9 @@
 // A real sidecar for the tests of an application.
-import { type ChildProcessByStdio, spawn } from "node:child_process";
+import type { ChildProcessByStdio } from "node:child_process";
 import type { Socket } from "node:net";
-import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import { checkText } from "./arguments";
+import { childProcess, readline } from "./builtins";
 import { Client, type ClientOptions } from "./client";
 import { ignore } from "./errors";
 
@@ -34,7 +34,7 @@ export class Sidecar implements AsyncDisposable {
   }
 
   private constructor(program: string) {
-    const child = (this.#process = spawn(program, ["dev", "--fixture", "--port", "0"], {
+    const child = (this.#process = childProcess.spawn(program, ["dev", "--fixture", "--port", "0"], {
       stdio: ["pipe", "pipe", "inherit"],
     }));
     this.#exit = new Promise((resolve) => {
@@ -44,7 +44,7 @@ export class Sidecar implements AsyncDisposable {
         resolve(`the sidecar has ended with ${signal ?? `status ${String(status)}`}`),
       );
     });
-    this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+    this.#lines = readline.createInterface({ input: child.stdout })[Symbol.asyncIterator]();
     // The next read reports that the process has ended.
     child.stdin.on("error", ignore);
     (child.stdout as Socket).unref();

@@ -1,4 +1,4 @@
-import { performance } from "node:perf_hooks";
+import { now, startTimer, wallClock } from "./runtime";
 import { Scope } from "./signals";
 
 /** How often a validity reads the clock, so that it can tell a blocked event loop from a silent sidecar. */
@@ -13,14 +13,6 @@ export const NO_RESPONSE = "the sidecar did not respond";
 
 export function blockedFor(durationMs: number): string {
   return `the process or its event loop was blocked for ${Math.round(durationMs)} ms`;
-}
-
-// Fake timers in an application's tests replace the global.
-const wallClock = Date.now;
-
-/** Returns monotonic milliseconds. */
-export function now(): number {
-  return performance.now();
 }
 
 /**
@@ -121,7 +113,7 @@ export class Validity extends Scope {
 
   override abort(reason?: unknown): void {
     this.#hasEnded = true;
-    clearTimeout(this.#timer);
+    this.#timer?.close();
     super.abort(reason);
   }
 
@@ -134,8 +126,8 @@ export class Validity extends Scope {
     this.#longestGapMs = Math.max(this.#longestGapMs, this.#ticked.elapsedMs());
     this.#ticked = new Deadline();
 
-    clearTimeout(this.#timer);
-    if (this.holds()) this.#timer = setTimeout(() => this.#tick(), Math.min(this.deadline.remainingMs(), TICK_MS));
+    this.#timer?.close();
+    if (this.holds()) this.#timer = startTimer(() => this.#tick(), Math.min(this.deadline.remainingMs(), TICK_MS));
   }
 
   #causeOfLapse(): string {

@@ -12,6 +12,7 @@ export type Arguments = Record<
   Record<"member" | "task" | "term" | "by" | "ifRevision", bigint> &
   Record<"candidate" | "panics" | "permanent" | "lingers", boolean> &
   Record<"argument" | "result", unknown> & {
+    metadata: Record<string, string>;
     blocksMs?: number;
     error?: string;
     code?: string;

@@ -32,6 +32,8 @@ export const groups: Calls = {
   "client.groups": (call) => collect(call.client.groups(call.options("prefix")), info),
   "group.create": async (call) => info(await group(call).create(call.options("maxMembers", "releaseTimeoutMs"))),
   "group.get": async (call) => info(await group(call).get(call.options())),
+  "group.configure": async (call) => info(await group(call).configure(call.options("maxMembers"))),
+  "group.terms": (call) => group(call).terms(call.options()),
   "group.delete": (call) => group(call).delete(call.options()),
   "group.step_down": async (call) => info(await group(call).stepDown(call.options("reason"))),
   "group.promote": async (call, { member }) => info(await group(call).promote(member, call.options("reason"))),
@@ -61,6 +63,7 @@ export const groups: Calls = {
   },
   "member.lead": (call) => call.object<Member>().lead(work(call), call.options()),
   "member.release": (call, { term }) => call.object<Member>().release(term),
+  "member.set_metadata": (call, { metadata }) => call.object<Member>().setMetadata(metadata, call.options()),
   "member.leave": (call) => call.object<Member>().leave(),
   "member.ended": (call) => call.object<Member>().ended(call.options()),
 

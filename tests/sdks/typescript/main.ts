@@ -16,6 +16,7 @@ const calls: Calls = {
   ...queues,
   ...shards,
   "client.connect": (_, args) => keep(new Client(args.endpoint, pick(args, "timeoutMs"))),
+  "client.status": (call) => call.client.status(call.options()),
   "client.close": (call) => call.object<Client>().close(),
   "callback.return": (call, args) => call.object<(answer: Arguments) => void>()(args),
   "policy.run": (call, args) => {

@@ -55,6 +55,7 @@ export const maps: Calls = {
     if (ifRevision === undefined) await map(call).delete(key, call.options());
     else if (!(await map(call).deleteIf(key, ifRevision, call.options()))) mismatch();
   },
+  "map.drop": (call) => map(call).drop(call.options()),
   "map.touch": (call, { key }) => map(call).touch(key, call.options("ttlMs", "ifRevision")),
   "map.add": async (call, { key, by }) => {
     const { value, ...rest } = await map(call).add(key, by, call.options("ttlMs"));

@@ -1,4 +1,3 @@
-import { inspect } from "node:util";
 import {
   CALL,
   type CallOptions,
@@ -12,6 +11,7 @@ import {
   WRITE,
   type WriteOptions,
 } from "../arguments";
+import { util } from "../builtins";
 import { CoterieError, hasCode, isTransient, messageOf } from "../errors";
 import type { GroupConfigInput, Group as GroupInfo, Member as MemberInfo, TermRecord } from "../generated/messages";
 import { Groups } from "../generated/methods";
@@ -268,7 +268,7 @@ export class Group extends Handle {
           await callback(change);
         } catch (error) {
           this.connection.warn(
-            `leader callback failed group=${quoted(this.name)} term=${change.term} error=${quoted(inspect(error))}`,
+            `leader callback failed group=${quoted(this.name)} term=${change.term} error=${quoted(util.inspect(error))}`,
           );
         }
       }

@@ -5,18 +5,29 @@
 // Leadership is valid from *before* the Self call that confirmed it. A pushed state may have waited in a buffer while
 // the event loop was busy, so a push never grants leadership: it only triggers a Self call.
 // Each Self call also shows the sidecar that this process lives.
-import { CALL, type CallOptions, checkBigInt, checkConfirmTimeout, checkFunction, checkOptions } from "../arguments";
+import {
+  CALL,
+  type CallOptions,
+  checkBigInt,
+  checkConfirmTimeout,
+  checkFunction,
+  checkOptions,
+  WRITE,
+  type WriteOptions,
+} from "../arguments";
 import { CoterieError, ignore } from "../errors";
 import type { JoinRequestInput, Member as MemberInfo, SelfState, SessionState } from "../generated/messages";
 import { Groups } from "../generated/methods";
 import type { Fence } from "../handle";
+import { loggable } from "../json";
+import { now } from "../runtime";
 import { onAbort, outlasts, untilAborted } from "../signals";
 import { supervise } from "../supervisor";
 import { quoted } from "../telemetry";
 import type { Call } from "../transport/call";
 import { type Connection, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { decode, encode } from "../transport/fields";
-import { ClockedScope, Deadline, NO_QUORUM, now, Validity } from "../validity";
+import { ClockedScope, Deadline, NO_QUORUM, Validity } from "../validity";
 
 const FOLLOWER_INTERVAL_MS = 2_000;
 const INTERVAL_MS_MIN = 250;
@@ -61,6 +72,10 @@ interface Tenure {
 
 /** A membership in a group. It ends with its connection or its sidecar's session, and so long keeps the process alive. */
 export class Member implements AsyncDisposable {
+  static {
+    loggable(this.prototype);
+  }
+
   readonly id: bigint;
   /** The member's details at the time of the join. */
   readonly info: MemberInfo;
@@ -157,7 +172,7 @@ export class Member implements AsyncDisposable {
   fence(): Fence {
     const token = this.guard();
     if (token === undefined) throw this.#notLeader("call fence() inside lead() or after elected()");
-    return { ...this.#address, token };
+    return loggable({ ...this.#address, token });
   }
 
   /**
@@ -172,7 +187,7 @@ export class Member implements AsyncDisposable {
       await untilAborted(this.#changed.signal, options.signal);
     }
     const { term, work } = this.#tenure;
-    return { term, signal: work.signal, fence: () => ({ ...this.#address, token: term }) };
+    return loggable({ term, signal: work.signal, fence: () => loggable({ ...this.#address, token: term }) });
   }
 
   /**
@@ -189,7 +204,7 @@ export class Member implements AsyncDisposable {
       const leadership = await this.elected(options);
       using claim = new ClockedScope(leadership.signal, options.signal, this.#connection.closing);
       const running = supervise(
-        (signal) => work({ ...leadership, signal }),
+        (signal) => work(loggable({ ...leadership, signal })),
         claim.signal,
         (isOverdue) => this.#reportUnfinished(leadership, isOverdue),
       );
@@ -211,6 +226,12 @@ export class Member implements AsyncDisposable {
     if (term > this.#releasedTerm) this.#releasedTerm = term;
     if (this.#tenure && this.#tenure.term <= term) this.#resign("it has released its term");
     await this.#connection.write(Groups.Release, { ...this.#address, term });
+  }
+
+  /** Replaces this member's metadata. */
+  async setMetadata(metadata: Readonly<Record<string, string>>, options: WriteOptions = {}): Promise<MemberInfo> {
+    const request = { ...this.#address, member: this.id, metadata };
+    return this.#connection.write(Groups.SetMetadata, request, checkOptions(options, WRITE));
   }
 
   /** Waits until the membership has ended. */

@@ -3,6 +3,7 @@ import { checkValue, type Value } from "../codec";
 import { CoterieError } from "../errors";
 import type { DirectMessage } from "../generated/messages";
 import * as methods from "../generated/methods";
+import { loggable } from "../json";
 import { Subscription } from "../subscription";
 import type { Connection } from "../transport/connection";
 import { reopening } from "../transport/resume";
@@ -70,7 +71,7 @@ export class Messages {
   async sendToAll(value: Value, options: CallOptions = {}): Promise<MemberReply[]> {
     checkValue("value", value);
     const { members } = await this.connection.read(methods.Groups.Get, this.address, checkOptions(options, CALL));
-    const replies = members.map(({ id }): MemberReply => ({ member: id }));
+    const replies = members.map(({ id }): MemberReply => loggable({ member: id }));
 
     const unsent = replies.values();
     const sender = async (): Promise<void> => {

@@ -1,6 +1,7 @@
 import { hasCode } from "../errors";
 import type * as wire from "../generated/messages";
 import { Groups } from "../generated/methods";
+import { loggable } from "../json";
 import { STREAM_BACKOFF } from "../retry";
 import type { Connection } from "../transport/connection";
 import { resuming } from "../transport/resume";
@@ -73,7 +74,7 @@ export async function* events(
 ): AsyncGenerator<GroupEvent, void> {
   for await (const event of resuming(connection, Groups.Watch, request, signal)) {
     const change = changeOf(event);
-    if (change) yield { id: event.id, revision: event.revision, ...change };
+    if (change) yield loggable({ id: event.id, revision: event.revision, ...change });
     if (event.kind === "deleted") return;
   }
 }
@@ -111,7 +112,8 @@ export async function* leaderChanges(changes: AsyncIterable<GroupChange>): Async
     else if (change.kind === "vacated" || change.kind === "deleted") next = { leader: 0n, term: last?.term ?? 0n };
     else continue;
 
-    if (next.leader !== last?.leader || next.term !== last.term) yield { leader: next.leader, term: next.term };
+    if (next.leader !== last?.leader || next.term !== last.term)
+      yield loggable({ leader: next.leader, term: next.term });
     last = next;
   }
 }

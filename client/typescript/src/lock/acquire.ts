@@ -2,13 +2,14 @@ import { type CallOptions, checkNumber, checkOptions, invalid } from "../argumen
 import { CoterieError, hasCode, ignore, unsupported } from "../errors";
 import type { AcquireRequestInput, AcquireResponse } from "../generated/messages";
 import { Locks } from "../generated/methods";
-import { CALL_BACKOFF, WAIT_MS_MAX } from "../retry";
+import { CALL_BACKOFF, STREAM_BACKOFF, WAIT_MS_MAX } from "../retry";
+import { now } from "../runtime";
 import type { Call } from "../transport/call";
 import { type Connection, fitsStream, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { encode } from "../transport/fields";
 import { TIMEOUT_MS_MAX } from "../transport/operations";
 import { beginWrite, finishWrite } from "../transport/write-id";
-import { Deadline, now } from "../validity";
+import { Deadline } from "../validity";
 
 export interface LeaseOptions extends CallOptions {
   /** The lease, 1,000 to 3,600,000. Default: 5,000. The SDK renews it, so it expires only if this process stalls. */
@@ -34,17 +35,24 @@ export interface Grant {
 /** Acquires a lock or a share, across broken connections and lost sessions. */
 export async function acquire(connection: Connection, lock: LockRequest, options: AcquireOptions): Promise<Grant> {
   const { signal, ttlMs = 5_000, waitMs = Infinity } = checkOptions(options, ["signal", "ttlMs", "waitMs"]);
-  const request = { ...lock, ttlMs: checkNumber("ttlMs", ttlMs, 1_000, 3_600_000), endsWithStream: true };
+  const request = { ...lock, waitMs, ttlMs: checkNumber("ttlMs", ttlMs, 1_000, 3_600_000), endsWithStream: true };
   const until = now() + checkNumber("waitMs", waitMs, 0);
 
-  for (let isFirst = true; ; isFirst = false) {
+  for (let attempt = 1; ; attempt++) {
     try {
       return await validGrant(connection, request, until, signal);
     } catch (error) {
+      // The lock's queue is full, so this request waits here.
+      if (hasCode(error, "limit_reached") && error.message.includes(" waiters")) {
+        if (now() >= until) throw new CoterieError("lock_held", error.message, "later");
+        await connection.pause(Math.min(STREAM_BACKOFF.pauseMs(attempt), until - now()), signal);
+        continue;
+      }
+
       // An older sidecar ends a wait after an hour. After the other codes, the request has ended with its connection
       // or with the sidecar's session.
       if (!hasCode(error, "lock_held", "token_unknown", "session_unknown", "expired")) throw error;
-      if (now() >= until && !(isFirst && error.code === "token_unknown")) throw error;
+      if (now() >= until && !(attempt === 1 && error.code === "token_unknown")) throw error;
       if (error.code !== "lock_held") await connection.pause(CALL_BACKOFF.longestPauseMs, signal);
     }
   }
@@ -132,7 +140,9 @@ async function send(
         if (hasCode(error, "lock_held")) throw error;
         // The time in the lock's queue was no outage.
         if (now() - started > timeoutMs && now() < until) deadline = outageEnd();
-        await connection.pause(retries.pauseMs(error, deadline), signal);
+        // A timed wait keeps its time without a sidecar. A try without a wait is retried like any call.
+        const isTimed = request.waitMs !== 0 && hasCode(error, "unreachable");
+        await connection.pause(retries.pauseMs(error, isTimed ? Math.min(deadline, until) : deadline), signal);
       }
     }
   } finally {

@@ -2,6 +2,7 @@ import { CALL, type CallOptions, checkOptions } from "../arguments";
 import { CoterieError, hasCode, ignore } from "../errors";
 import { Locks } from "../generated/methods";
 import type { Fence } from "../handle";
+import { loggable } from "../json";
 import { onAbort, outlasts, untilAborted } from "../signals";
 import { quoted } from "../telemetry";
 import { UPKEEP_TIMEOUT_MS } from "../transport/connection";
@@ -96,6 +97,10 @@ export class Guard implements AsyncDisposable {
 
 /** A lock that is held whole, and so has a fencing token. */
 export class LockGuard extends Guard {
+  static {
+    loggable(this.prototype);
+  }
+
   /** Exceeds the token of every earlier holder. Pass it to the resource that the lock protects. */
   readonly token: bigint;
   readonly #fence: Fence;
@@ -110,6 +115,6 @@ export class LockGuard extends Guard {
 
   /** Returns the fence of this holder, for `map.fenced`. */
   fence(): Fence {
-    return this.#fence;
+    return loggable(this.#fence);
   }
 }

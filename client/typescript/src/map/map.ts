@@ -15,7 +15,8 @@ import { checkValue, type Value } from "../codec";
 import { CoterieError, unless } from "../errors";
 import type { AddResponse, Entry, GetEntryResponse, Replication, TransactResponse } from "../generated/messages";
 import { Maps } from "../generated/methods";
-import { CREATE, type CreateOptions, type Fence, Handle } from "../handle";
+import { checkFence, CREATE, type CreateOptions, type Fence, Handle } from "../handle";
+import { loggable } from "../json";
 import { Subscription } from "../subscription";
 import { Latch, type RateLimit, RateLimiter } from "./counter";
 import { numberIn } from "./number";
@@ -58,12 +59,7 @@ export class DistributedMap extends Handle {
   /** Returns a handle whose writes fail with `stale_term` once the map has seen a newer fence of the same source. */
   fenced(fence: Fence): DistributedMap {
     const fenced = new DistributedMap(this.connection, this.name, { partitionGroup: this.partitionGroup });
-    fenced.#fence = checkOptions(
-      fence,
-      ["group", "lock", "partitionGroup", "task", "token", "shard", "queue", "sequence"],
-      "fence",
-    );
-    checkBigInt("fence.token", fence.token);
+    fenced.#fence = checkFence(fence);
     return fenced;
   }
 
@@ -91,7 +87,7 @@ export class DistributedMap extends Handle {
     options: ReadOptions = {},
   ): Promise<(Entry & Pick<GetEntryResponse, "expiresMs" | "ephemeral">) | undefined> {
     const { entry, expiresMs, ephemeral } = await this.#get(key, options);
-    return entry && { ...entry, expiresMs, ephemeral };
+    return entry && loggable({ ...entry, expiresMs, ephemeral });
   }
 
   /** Sets a key, and returns the entry's new revision. */
@@ -252,7 +248,7 @@ export class Counter {
   /** Takes a block of numbers that no other call gets. The first block starts at 1. */
   async reserve(count: number, options: WriteOptions = {}): Promise<{ first: bigint; last: bigint }> {
     const last = await this.add(checkInteger("count", count, 1), options);
-    return { first: last - BigInt(count) + 1n, last };
+    return loggable({ first: last - BigInt(count) + 1n, last });
   }
 
   /** Deletes the entry, so that the counter is 0. */

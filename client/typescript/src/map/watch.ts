@@ -1,5 +1,6 @@
 import type * as wire from "../generated/messages";
 import { Maps } from "../generated/methods";
+import { loggable } from "../json";
 import type { Connection } from "../transport/connection";
 import { resuming } from "../transport/resume";
 
@@ -36,7 +37,7 @@ export async function* transactions(
     const { id, revision, kind } = event;
     switch (kind) {
       case "connection":
-        yield [{ id, revision, kind, state: event.connection.state }];
+        yield [loggable({ id, revision, kind, state: event.connection.state })];
         continue;
       case "snapshot":
       case "resync": {
@@ -52,9 +53,9 @@ export async function* transactions(
         pending.push({ id, revision, kind, key: event.deleted, expired: event.expired });
         break;
       case "dropped":
-        yield [{ id, revision, kind }];
+        yield [loggable({ id, revision, kind })];
         return;
     }
-    if (!event.more && pending.length > 0) yield pending.splice(0);
+    if (!event.more && pending.length > 0) yield pending.splice(0).map(loggable);
   }
 }

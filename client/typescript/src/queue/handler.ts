@@ -1,9 +1,10 @@
 // One attempt of a task in a worker: its start, its handler and its settlement.
-import { inspect } from "node:util";
 import { checkFunction, checkInteger, checkOptions } from "../arguments";
+import { util } from "../builtins";
 import { checkValue, type Codec, type CodecOptions, codecOrJson, type Value } from "../codec";
 import { CoterieError, hasCode, ignore, isTransient, messageOf, PermanentError } from "../errors";
 import type { Fence } from "../handle";
+import { loggable } from "../json";
 import * as released from "../released";
 import { Backoff, CALL_BACKOFF, POLICY, type RetryPolicy } from "../retry";
 import { Scope } from "../signals";
@@ -118,7 +119,7 @@ export class QueueHandler<T, R> {
 
     const error: unknown = outcome.reason;
     if (error instanceof PermanentError) return () => this.#fail(task, messageOf(error));
-    this.#warn("handler failed", task, inspect(error));
+    this.#warn("handler failed", task, util.inspect(error));
     return () => this.#requeue(task, messageOf(error));
   }
 
@@ -126,12 +127,25 @@ export class QueueHandler<T, R> {
     const { id, attempt, attemptsUsed, schedule, dueMs, sequence, sequenceToken } = task;
     const maxAttempts = Math.min(task.maxAttempts, this.#backoff?.attempts ?? Infinity);
     const details = { id, attempt, attemptsUsed, maxAttempts, schedule, dueMs, sequence, sequenceToken };
-    const value = convert("decode the value", () => this.#codec.decode(task.value));
-    const result = await this.handler({ ...details, value, signal, fence: () => task.fence() });
+    const value = this.#decode(task);
+    const result = await this.handler(loggable({ ...details, value, signal, fence: () => task.fence() }));
 
     if (result === undefined || result === null) return () => this.#ack(task);
-    const reply = convert("encode the reply", () => checkValue("reply", this.#replyCodec.encode(result)));
-    return () => this.#reply(task, reply);
+    try {
+      const reply = checkValue("reply", this.#replyCodec.encode(result));
+      return () => this.#reply(task, reply);
+    } catch (error) {
+      return () => this.#dropReply(task, `cannot encode the reply: ${messageOf(error)}`);
+    }
+  }
+
+  #decode(task: Task): T {
+    try {
+      return this.#codec.decode(task.value);
+    } catch (error) {
+      // Another attempt would fail in the same way.
+      throw new PermanentError(`cannot decode the value: ${messageOf(error)}`, { cause: error });
+    }
   }
 
   async #ack(task: Task): Promise<void> {
@@ -148,7 +162,18 @@ export class QueueHandler<T, R> {
       await task.reply(reply);
     } catch (error) {
       if (!hasCode(error, "too_large", "invalid_argument")) throw error;
-      await this.#fail(task, `the reply was rejected: ${error.message}`);
+      await this.#dropReply(task, `the reply was rejected: ${error.message}`);
+    }
+  }
+
+  /** The work is done, so the task fails only if its producer requires a reply. The sidecar then rejects the ack. */
+  async #dropReply(task: Task, reason: string): Promise<void> {
+    try {
+      await task.ack();
+      this.#warn("task completed without its reply", task, reason);
+    } catch (error) {
+      if (!hasCode(error, "invalid_argument")) throw error;
+      await this.#fail(task, reason);
     }
   }
 
@@ -181,14 +206,5 @@ export class QueueHandler<T, R> {
     this.queue.connection.warn(
       `${event} queue=${quoted(this.queue.name)} task=${task.id} attempt=${task.attempt} ${field}=${quoted(text)}`,
     );
-  }
-}
-
-/** Another attempt would fail in the same way. */
-function convert<T>(step: string, conversion: () => T): T {
-  try {
-    return conversion();
-  } catch (error) {
-    throw new PermanentError(`cannot ${step}: ${messageOf(error)}`, { cause: error });
   }
 }

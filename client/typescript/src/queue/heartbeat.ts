@@ -2,9 +2,10 @@ import { ignore } from "../errors";
 import type { HeartbeatResponse } from "../generated/messages";
 import { Tasks } from "../generated/methods";
 import * as released from "../released";
+import { now } from "../runtime";
 import { onAbort, outlasts } from "../signals";
 import { type Connection, UPKEEP_TIMEOUT_MS } from "../transport/connection";
-import { blockedFor, NO_RESPONSE, now } from "../validity";
+import { blockedFor, NO_RESPONSE } from "../validity";
 import type { Delivery, Task } from "./task";
 
 /** The shortest hold is 1 s. */

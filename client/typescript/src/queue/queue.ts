@@ -11,7 +11,7 @@ import {
   WRITE,
   type WriteOptions,
 } from "../arguments";
-import { checkValue, type Codec, type CodecOptions, codecOrJson, type Value } from "../codec";
+import { checkValue, type Codec, type CodecOptions, codecOrJson, jsonCodec, type Value } from "../codec";
 import { CoterieError, messageOf } from "../errors";
 import type * as wire from "../generated/messages";
 import { Tasks } from "../generated/methods";
@@ -30,6 +30,17 @@ export interface SubmitOptions extends Pick<wire.SubmitRequestInput, (typeof SUB
 export interface ScheduleOptions extends Pick<wire.SetScheduleRequestInput, (typeof SCHEDULE)[number]>, WriteOptions {}
 export interface QueueOptions extends Pick<wire.ConfigureQueueRequestInput, "haltOnDeadLetter">, WriteOptions {}
 export interface ConsumeOptions extends Pick<wire.ConsumeRequestInput, "credit" | "member">, CallOptions {}
+
+/** The default codec of a producer. It rejects a value that would reach its handler as another primitive type. */
+function taskJson<T>(): Codec<T> {
+  const json = jsonCodec<T>();
+  const encode = (value: T): Value => {
+    if (typeof value === "bigint" && Number.isSafeInteger(Number(value)))
+      throw new TypeError("this bigint would arrive as a number: convert it, or set the option codec to jsonCodec()");
+    return json.encode(value);
+  };
+  return { ...json, encode };
+}
 
 /** Delivers each task to one consumer at a time, until one settles it. Its group must exist. */
 export class Queue extends Handle {
@@ -58,7 +69,7 @@ export class Queue extends Handle {
 
   /** Returns a handle that encodes values and decodes replies, for a worker with the same codecs. */
   typed<T = unknown, R = unknown>(options: CodecOptions<T, R> = {}): TypedQueue<T, R> {
-    const { codec, replyCodec } = checkOptions(options, ["codec", "replyCodec"]);
+    const { codec = taskJson<T>(), replyCodec } = checkOptions(options, ["codec", "replyCodec"]);
     return new TypedQueue(this, codecOrJson("codec", codec), codecOrJson("replyCodec", replyCodec));
   }
 

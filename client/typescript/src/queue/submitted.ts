@@ -2,6 +2,7 @@ import { CALL, type CallOptions, checkOptions } from "../arguments";
 import { CoterieError } from "../errors";
 import type { MemberState, TaskState } from "../generated/messages";
 import { Tasks } from "../generated/methods";
+import { loggable } from "../json";
 import type { Connection } from "../transport/connection";
 import type { QueueAddress } from "./task";
 
@@ -12,6 +13,10 @@ interface QueueLocation {
 
 /** A submitted task, for whose outcome a producer can wait. The waits have no time limit, and outlast outages. */
 export class Submitted<R = Buffer | undefined> {
+  static {
+    loggable(this.prototype);
+  }
+
   readonly id: bigint;
   readonly #queue: QueueLocation;
   readonly #decode: (reply: Buffer | undefined) => R;

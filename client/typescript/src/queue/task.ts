@@ -3,6 +3,7 @@ import type { Value } from "../codec";
 import type * as wire from "../generated/messages";
 import { Tasks } from "../generated/methods";
 import type { Fence } from "../handle";
+import { loggable } from "../json";
 import type { Backoff } from "../retry";
 import type { Call } from "../transport/call";
 import type { Connection } from "../transport/connection";
@@ -27,6 +28,10 @@ export interface QueueAddress {
  * A settlement fails with `task_unknown` if the consumer has lost the task.
  */
 export class Task {
+  static {
+    loggable(this.prototype);
+  }
+
   readonly id: bigint;
   readonly value: Buffer;
   /** The fencing token of this delivery. Above 1, an earlier consumer may have done part of the work. */
@@ -66,9 +71,9 @@ export class Task {
 
   /** Returns the fence of this attempt, for `map.fenced`. In a sequence, it also excludes the earlier tasks. */
   fence(): Fence {
-    if (this.sequence) return { ...this.#address, sequence: this.sequence, token: this.sequenceToken };
+    if (this.sequence) return loggable({ ...this.#address, sequence: this.sequence, token: this.sequenceToken });
     const { group, partitionGroup } = this.#address;
-    return { group, partitionGroup, task: this.id, token: BigInt(this.attempt) };
+    return loggable({ group, partitionGroup, task: this.id, token: BigInt(this.attempt) });
   }
 
   /** Reports that the work begins. From a consumer's first report on, its crash costs only started tasks an attempt. */

@@ -42,7 +42,7 @@ export class Worker implements AsyncDisposable {
    * | the handler | the task |
    * |---|---|
    * | returns | is complete, and the result is the reply. |
-   * | throws a `PermanentError` | becomes a dead letter. So does one whose value or reply cannot be converted. |
+   * | throws a `PermanentError` | becomes a dead letter. So does one whose value or required reply cannot be converted. |
    * | throws anything else | is requeued. After its last attempt, it is a dead letter with that error. |
    */
   handle<T = unknown, R = unknown>(queue: string, handler: Handler<T, R>, options: HandlerOptions<T, R> = {}): this {
@@ -56,7 +56,8 @@ export class Worker implements AsyncDisposable {
   /**
    * Runs the handlers, and resolves after a graceful stop, which the signal or {@link stop} begins.
    *
-   * Fails with `group_unknown` if the group does not exist or is deleted. A broken connection is no error.
+   * It waits for a group that does not exist yet, and fails with `group_unknown` if the group is deleted.
+   * A broken connection is no error.
    */
   async run(options: CallOptions = {}): Promise<void> {
     if (this.#running) throw new CoterieError("invalid_argument", "the worker has started: call run() once");

@@ -2,6 +2,7 @@
 import { checkInteger, checkText } from "../arguments";
 import type * as wire from "../generated/messages";
 import { Groups } from "../generated/methods";
+import { loggable } from "../json";
 import type { Connection } from "../transport/connection";
 import { reopening } from "../transport/resume";
 
@@ -33,7 +34,7 @@ export function shardOf(key: string, count: number): number {
 /** @internal */
 export function shardsOf({ members, owners, ...rest }: wire.Shards): Shards {
   const byId = new Map(members.map((member) => [member.id, member]));
-  return { ...rest, owners: owners.map((owner) => ({ ...owner, member: byId.get(owner.member) })) };
+  return loggable({ ...rest, owners: owners.map((owner) => loggable({ ...owner, member: byId.get(owner.member) })) });
 }
 
 /** @internal */

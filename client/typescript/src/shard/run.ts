@@ -4,11 +4,12 @@
 //   returns      go on                                    after 1 s
 //   fails        are refused; running handlers get 5 s    when the sidecar says so, unless it gives the shard away
 //   is aborted   are refused                              in a later ownership
-import { inspect } from "node:util";
+import { util } from "../builtins";
 import { CoterieError } from "../errors";
 import type { GroupAddress } from "../group/member";
 import type { Message } from "../group/messages";
 import type { Fence } from "../handle";
+import { loggable } from "../json";
 import { outlasts, Scope, settledWithin } from "../signals";
 import { type Outcome, RunSet, supervise } from "../supervisor";
 import { type Logger, quoted } from "../telemetry";
@@ -121,7 +122,7 @@ export class Ownership {
     // A handler needs a copy, because a release aborts the signal of the work and lets handlers finish.
     const isHeld = (): boolean => !serving.aborted;
     void this.#handlers.track(
-      this.#run("handler", serving, (signal) => handler({ ...shard, signal, isHeld }, message)),
+      this.#run("handler", serving, (signal) => handler(loggable({ ...shard, signal, isHeld }), message)),
     );
     return true;
   }
@@ -165,7 +166,7 @@ export class Ownership {
       index,
       token,
       signal,
-      fence: () => ({ ...address, shard: index, token }),
+      fence: () => loggable({ ...address, shard: index, token }),
       contains: (key) => shardOf(key, count) === index,
       isHeld: () => this.#shard === shard && !hasFailed && !this.held.signal.aborted,
       ready: () => {
@@ -173,7 +174,7 @@ export class Ownership {
       },
     };
 
-    this.#shard = shard;
+    this.#shard = loggable(shard);
     this.isInUse = true;
     this.#isReady = !waitForReady;
     try {
@@ -203,7 +204,7 @@ export class Ownership {
     const outcome = await supervise(callback, claim);
     if (outcome.status === "rejected" && !(outcome.isCancelled && isAbort(outcome.reason, claim)))
       logger.warn(
-        `shard ${kind} failed group=${quoted(address.group)} shard=${index} error=${quoted(inspect(outcome.reason))}`,
+        `shard ${kind} failed group=${quoted(address.group)} shard=${index} error=${quoted(util.inspect(outcome.reason))}`,
       );
     return outcome;
   }

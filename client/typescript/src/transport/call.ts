@@ -1,6 +1,7 @@
-import * as http2 from "node:http2";
-import { unescape } from "node:querystring";
+import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
+import { querystring } from "../builtins";
 import { CoterieError, fromSidecar, ignore, noResponse, unsupported } from "../errors";
+import { startTimer } from "../runtime";
 import { onAbort } from "../signals";
 import { type Channel, type ChannelCall, STREAM_WINDOW_BYTES } from "./channel";
 
@@ -19,7 +20,7 @@ export class Call implements ChannelCall {
   error: Error | undefined;
 
   readonly #ended = new AbortController();
-  #stream: http2.ClientHttp2Stream | undefined;
+  #stream: ClientHttp2Stream | undefined;
   #chunks: Buffer[] = [];
   #bufferedBytes = 0;
   #neededBytes = PREFIX_BYTES;
@@ -28,7 +29,7 @@ export class Call implements ChannelCall {
   constructor(
     readonly channel: Channel,
     private readonly method: string,
-    private readonly headers: http2.OutgoingHttpHeaders,
+    private readonly headers: OutgoingHttpHeaders,
     private readonly request?: Uint8Array,
   ) {
     channel.add(this);
@@ -42,7 +43,7 @@ export class Call implements ChannelCall {
     return this.#stream !== undefined;
   }
 
-  start(session: http2.ClientHttp2Session): void {
+  start(session: ClientHttp2Session): void {
     const stream = (this.#stream = session.request({
       ":method": "POST",
       ":path": `/coterie.v1.${this.method}`,
@@ -50,7 +51,7 @@ export class Call implements ChannelCall {
       te: "trailers",
       ...this.headers,
     }));
-    let status: http2.IncomingHttpHeaders = {};
+    let status: IncomingHttpHeaders = {};
     const finish = (): void => this.end(this.#errorOf(status));
 
     stream.on("response", (headers) => {
@@ -59,7 +60,7 @@ export class Call implements ChannelCall {
       if (this.isAccepted) this.onAccepted();
       else finish();
     });
-    stream.on("trailers", (trailers: http2.IncomingHttpHeaders) => (status = trailers));
+    stream.on("trailers", (trailers: IncomingHttpHeaders) => (status = trailers));
     stream.on("data", (chunk: Buffer) => this.#receive(chunk));
     stream.on("end", finish).on("close", finish).on("error", finish);
 
@@ -102,7 +103,7 @@ export class Call implements ChannelCall {
 
   /** Waits for the first message, and ends the call if there is none in time. */
   async first(withinMs: number, signal: AbortSignal | undefined): Promise<Buffer> {
-    const timer = setTimeout(
+    const timer = startTimer(
       () => this.end(this.isStarted ? noResponse() : this.channel.unreachable("it does not respond")),
       Math.max(withinMs, 0),
     );
@@ -113,7 +114,7 @@ export class Call implements ChannelCall {
       if (!message) throw new CoterieError("disconnected", "the sidecar ended the call without a response", "later");
       return message;
     } finally {
-      clearTimeout(timer);
+      timer.close();
       unsubscribe();
     }
   }
@@ -127,7 +128,7 @@ export class Call implements ChannelCall {
 
     this.channel.remove(this);
     // Node.js frees a stream only once all its data is read.
-    this.#stream?.resume().close(http2.constants.NGHTTP2_CANCEL);
+    if (this.#stream) this.channel.cancel(this.#stream.resume());
     this.onChange();
   }
 
@@ -139,12 +140,12 @@ export class Call implements ChannelCall {
     if (this.#bufferedBytes > this.#neededBytes + STREAM_WINDOW_BYTES) this.#stream?.pause();
   }
 
-  #errorOf(trailers: http2.IncomingHttpHeaders): CoterieError | undefined {
+  #errorOf(trailers: IncomingHttpHeaders): CoterieError | undefined {
     const { "grpc-status": status, "coterie-code": code, "grpc-message": text } = trailers;
     if (status === GRPC_OK) return undefined;
     if (status === GRPC_UNIMPLEMENTED && code !== "not_in_this_version") return unsupported(this.method);
 
-    const message = unescape(String(text ?? "the stream to the sidecar broke"));
+    const message = querystring.unescape(String(text ?? "the stream to the sidecar broke"));
     return code
       ? fromSidecar(String(code), message, trailers["coterie-retry"])
       : new CoterieError("disconnected", message, "later");

@@ -1,7 +1,9 @@
-import * as http2 from "node:http2";
-import * as net from "node:net";
+import type { ClientHttp2Session, ClientHttp2Stream } from "node:http2";
+import type { NetConnectOpts, Socket } from "node:net";
 import { checkText, invalid } from "../arguments";
+import { http2, net } from "../builtins";
 import { CoterieError, ignore } from "../errors";
+import { afterPoll, startTimer } from "../runtime";
 
 /** What the sidecar may send ahead on one stream. The events of a slow watcher stay in the sidecar. */
 export const STREAM_WINDOW_BYTES = 256 * 1024;
@@ -11,11 +13,13 @@ const SESSION_MEMORY_MB = 4_096;
 const PING_INTERVAL_MS = 5_000;
 /** 20 s exceed the session timeout. Counting intervals, and not time, keeps a busy event loop from ending a connection. */
 const SILENT_INTERVALS_MAX = 4;
+/** How long the frames that are on their way get to arrive. */
+const IN_TRANSIT_MS = 100;
 
 export interface Target {
   readonly endpoint: string;
   readonly origin: string;
-  readonly address: net.NetConnectOpts;
+  readonly address: NetConnectOpts;
 }
 
 export function parseEndpoint(given: unknown): Target {
@@ -33,24 +37,37 @@ export function parseEndpoint(given: unknown): Target {
   };
 }
 
+/**
+ * Each purpose has its own connection. nghttp2 1.67 and 1.68 end a connection after 1,000 frames for cancelled streams,
+ * which closing watches or consumers with unread items can cause. Locks and memberships must not end with that.
+ */
+export type Purpose = "calls" | "consumers" | "watches";
+
 export interface ChannelCall {
   /** Called once the sidecar has answered, so a call that fails earlier has certainly not been applied. */
-  start(session: http2.ClientHttp2Session): void;
+  start(session: ClientHttp2Session): void;
   end(error: CoterieError): void;
+}
+
+function afterTransit(callback: () => void): void {
+  startTimer(() => afterPoll(callback), IN_TRANSIT_MS).unref();
 }
 
 /** One HTTP/2 connection. It keeps the process alive only while a call waits for the sidecar. */
 export class Channel {
-  readonly #socket: net.Socket;
-  readonly #session: http2.ClientHttp2Session;
+  readonly #socket: Socket;
+  readonly #session: ClientHttp2Session;
   readonly #calls = new Set<ChannelCall>();
   readonly #busy = new Set<ChannelCall>();
-  readonly #pinger = setInterval(() => this.#ping(), PING_INTERVAL_MS).unref();
+  #pinger = this.#pingLater();
   #silentIntervals = 0;
+  /** The cancelled streams that no answered ping has followed. */
+  #unprobed = 0;
   #isConnected = false;
 
   constructor(
     private readonly target: Target,
+    readonly purpose: Purpose,
     private readonly onClosed: () => void,
   ) {
     const socket = (this.#socket = net.connect(target.address));
@@ -97,12 +114,24 @@ export class Channel {
     else this.#socket.unref();
   }
 
+  cancel(stream: ClientHttp2Stream): void {
+    const reset = (): void => {
+      if (stream.closed) return;
+      stream.close(http2.constants.NGHTTP2_CANCEL);
+      if (this.purpose !== "calls" && this.#unprobed++ === 0) afterTransit(() => this.#probe());
+    };
+
+    // A watch holds nothing, so it can first discard its unread events, which nghttp2 then does not count.
+    if (this.purpose === "watches") afterTransit(reset);
+    else reset();
+  }
+
   unreachable(cause: string): CoterieError {
     return new CoterieError("unreachable", `cannot reach the sidecar at ${this.target.endpoint}: ${cause}`, "later");
   }
 
   close(error: CoterieError): void {
-    clearInterval(this.#pinger);
+    this.#pinger.close();
     this.onClosed();
     for (const call of [...this.#calls]) call.end(error);
     this.#session.destroy();
@@ -117,7 +146,29 @@ export class Channel {
     );
   }
 
+  /** Node.js does not report that nghttp2 has ended a connection. Unlike with a slow sidecar, a ping then stays unsent. */
+  #probe(): void {
+    if (!this.isUsable) return;
+    const [cancelled, written] = [this.#unprobed, this.#socket.bytesWritten];
+    let isAnswered = false;
+    this.#session.ping((error) => {
+      if (!error) [isAnswered, this.#silentIntervals] = [true, 0];
+    });
+
+    afterTransit(() => {
+      if (isAnswered) this.#unprobed -= cancelled;
+      if (this.#session.state.outboundQueueSize && this.#socket.bytesWritten === written)
+        this.#break("nghttp2 got too many frames for cancelled streams");
+      else if (this.#unprobed > 0) this.#probe();
+    });
+  }
+
+  #pingLater(): NodeJS.Timeout {
+    return startTimer(() => this.#ping(), PING_INTERVAL_MS).unref();
+  }
+
   #ping(): void {
+    this.#pinger = this.#pingLater();
     if (this.#silentIntervals++ >= SILENT_INTERVALS_MAX) {
       this.#break("it does not respond");
     } else if (this.#isConnected && !this.#session.destroyed) {

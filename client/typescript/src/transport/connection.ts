@@ -3,12 +3,12 @@ import type { CallOptions, WriteOptions } from "../arguments";
 import { CoterieError, hasCode, isTransient } from "../errors";
 import { Groups, Locks, Maps, Messages, Tasks } from "../generated/methods";
 import { CALL_BACKOFF, STREAM_BACKOFF } from "../retry";
+import { now } from "../runtime";
 import { settledWithin, sleep } from "../signals";
 import { RunSet } from "../supervisor";
 import type { Logger, Tracer } from "../telemetry";
-import { now } from "../validity";
 import { Call } from "./call";
-import { Channel, type Target } from "./channel";
+import { Channel, type Purpose, type Target } from "./channel";
 import { decode, encode, type Method } from "./fields";
 import { afterSending, type EncodedRequest, OperationStream, sidecarTimeoutMs, TIMEOUT_MS_MAX } from "./operations";
 import { beginWrite, finishWrite, toRequestId } from "./write-id";
@@ -62,6 +62,13 @@ const LANES = new Map([
   ),
 ]);
 
+const PURPOSES = new Map<string, Purpose>([
+  [Groups.Watch.name, "watches"],
+  [Groups.WatchShards.name, "watches"],
+  [Maps.Watch.name, "watches"],
+  [Tasks.Consume.name, "consumers"],
+]);
+
 /** The failed attempts of one call. */
 export class Retries {
   #attempts = 0;
@@ -96,7 +103,13 @@ export class Connection {
     private readonly logger: Logger,
     private readonly tracer: Tracer | undefined,
   ) {
-    this.#credentials = token ? { authorization: `Bearer ${token}` } : {};
+    // Node.js sends one byte for each character of a header, and the sidecar expects UTF-8.
+    this.#credentials = token ? { authorization: `Bearer ${Buffer.from(token).toString("latin1")}` } : {};
+  }
+
+  /** Keeps the logger, which may be circular, out of a logged handle. */
+  toJSON(): string {
+    return this.target.endpoint;
   }
 
   get closed(): AbortSignal {
@@ -228,7 +241,9 @@ export class Connection {
   /** Starts a gRPC call of its own, without retries. */
   open(method: string, request?: Uint8Array, headers?: OutgoingHttpHeaders): Call {
     this.closed.throwIfAborted();
-    const channel = [...this.#channels].find((each) => each.isUsable) ?? this.#connect();
+    const purpose = PURPOSES.get(method) ?? "calls";
+    const channel =
+      [...this.#channels].find((each) => each.purpose === purpose && each.isUsable) ?? this.#connect(purpose);
     return new Call(channel, method, { ...this.#credentials, ...headers }, request);
   }
 
@@ -242,8 +257,10 @@ export class Connection {
     return stream;
   }
 
-  #connect(): Channel {
-    const channel: Channel = this.untraced(() => new Channel(this.target, () => this.#channels.delete(channel)));
+  #connect(purpose: Purpose): Channel {
+    const channel: Channel = this.untraced(
+      () => new Channel(this.target, purpose, () => this.#channels.delete(channel)),
+    );
     this.#channels.add(channel);
     return channel;
   }

@@ -8,8 +8,8 @@
 import { Reader, Writer } from "protobufjs/minimal";
 import { CoterieError, fromSidecar, hasCode, ignore, messageOf, noResponse, unsupported } from "../errors";
 import { decodeFailure } from "../generated/methods";
+import { afterPoll, nextTick, now, startTimer } from "../runtime";
 import { onAbort, TIMER_MS_MAX } from "../signals";
-import { now } from "../validity";
 import type { Call } from "./call";
 import { bytesTag, EMPTY, type Method, read, varintTag } from "./fields";
 import { toRequestId, type WriteId } from "./write-id";
@@ -152,7 +152,7 @@ export class OperationStream {
   #flushSoon(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    process.nextTick(() => {
+    nextTick(() => {
       this.#isFlushDue = false;
       if (!this.call.isStarted || !this.call.isOpen) return;
       while (this.#cancelled.length > 0 || this.#canSend()) {
@@ -246,7 +246,7 @@ export class OperationStream {
   }
 
   #failAll(): void {
-    clearTimeout(this.#timer);
+    this.#timer?.close();
     let { error } = this.call;
     // The status of an accepted stream says nothing about the outcome of its operations.
     if (!error || (this.call.isAccepted && !hasCode(error, "closed"))) {
@@ -260,11 +260,11 @@ export class OperationStream {
   }
 
   #expireAt(deadline: number): void {
-    clearTimeout(this.#timer);
+    this.#timer?.close();
     this.#timerAt = deadline;
     const delayMs = Math.min(Math.max(deadline - now(), EXPIRY_STEP_MS), TIMER_MS_MAX);
     // After a busy period, timers run before the results that have arrived are read. Immediates run after.
-    this.#timer = setTimeout(() => setImmediate(() => this.#expire()), delayMs).unref();
+    this.#timer = startTimer(() => afterPoll(() => this.#expire()), delayMs).unref();
   }
 
   #expire(): void {

@@ -1,6 +1,7 @@
-import { randomFillSync, randomUUID } from "node:crypto";
 import { checkObject, invalid } from "../arguments";
+import { crypto } from "../builtins";
 import type { RequestId } from "../errors";
+import { wallClock } from "../runtime";
 
 /** A partition remembers the last 128 writes of a client ID, so fewer than that may overtake a delayed one. */
 const SLOT_WRITES_MAX = 120;
@@ -8,7 +9,7 @@ const UUID = /^([0-9a-f]{8})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9
 
 /** A client ID. */
 class Slot {
-  readonly client: Buffer = parseUuid("client", randomUUID());
+  readonly client: Buffer = parseUuid("client", crypto.randomUUID());
   inFlight = 0;
   /** The writes since none was in flight. */
   minted = 0;
@@ -21,8 +22,6 @@ export interface WriteId {
   readonly slot?: Slot;
 }
 
-// Fake timers in an application's tests replace the global, and the cluster rejects an ID from another time.
-const wallClock = Date.now;
 const idle: Slot[] = [];
 let current = new Slot();
 
@@ -36,7 +35,7 @@ function nextRequest(): Buffer {
   if (time > millisecond) {
     millisecond = time;
     counter = 0;
-    randomFillSync(prefix).writeUIntBE(time, 0, 6);
+    crypto.randomFillSync(prefix).writeUIntBE(time, 0, 6);
     prefix[6] = 0x70;
     prefix[8] = 0x80;
   }

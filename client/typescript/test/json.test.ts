@@ -1,0 +1,95 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { type Fence, jsonCodec } from "@coterie/client";
+import { testWithSidecar } from "./support";
+
+const codec = jsonCodec();
+const logged = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
+
+test("JSON keeps the digits of integers, and numbers stay numbers", () => {
+  const values = [
+    2n ** 64n - 1n,
+    -(2n ** 63n),
+    2n ** 53n + 1n,
+    2 ** 60,
+    1e20,
+    1e300,
+    0.1 + 0.2,
+    '\\": 9007199254740993',
+    {},
+  ];
+  for (const value of [...values, { values }]) assert.deepEqual(codec.decode(Buffer.from(codec.encode(value))), value);
+  assert.equal(codec.encode({ id: 2n ** 53n + 1n }), '{"id":9007199254740993}');
+});
+
+test("JSON keeps the contents of collections", () => {
+  const collections = [new Map([["a", 1]]), new Set([1]), Uint8Array.of(0, 255)];
+  assert.deepEqual(
+    collections.map((each) => codec.encode(each)),
+    ['{"a":1}', "[1]", "[0,255]"],
+  );
+  assert.throws(() => codec.encode(new Map([[{}, 1]])), /object as a key/);
+});
+
+testWithSidecar(
+  "a handler's result fails its task only if the producer requires it and cannot get it",
+  async (client) => {
+    const [group, map] = [client.group("group"), client.map("map")];
+    const circle: unknown[] = [];
+    circle.push(circle);
+    await group.create();
+    await using worker = group.worker().handle("put", () => map.put("key", ""));
+    void worker.handle("circle", () => circle).run();
+
+    assert.equal(String(await group.queue("put").typed().call(1)), String((await map.get("key"))?.revision));
+    assert.equal(await (await group.queue("circle").submit("")).end(), undefined);
+    await assert.rejects(group.queue("circle").typed().call(1), {
+      code: "task_failed",
+      message: /cannot encode the reply/,
+    });
+  },
+);
+
+testWithSidecar("results can be logged as JSON, and none shows the API token", async (_, sidecar) => {
+  const client = sidecar.client({ token: "secret" });
+  const [group, map, lock] = [client.group("group"), client.map("map"), client.lock("lock")];
+  const [member, guard, revision] = await Promise.all([group.join(), lock.acquire(), map.put("key", "")]);
+  const queue = group.queue("queue");
+  const results: unknown[] = [
+    client,
+    map,
+    member,
+    guard,
+    await member.elected(),
+    member.fence(),
+    await queue.submit(""),
+  ];
+
+  const stop = new AbortController();
+  const record = (run: { fence(): Fence }): number => results.push(run, run.fence());
+  await member.lead(record);
+  await client.group("shards").ownShards(1, (shard) => stop.abort(record(shard)), { signal: stop.signal });
+  await using worker = group.worker().handle("jobs", record);
+  void worker.run();
+  await group.queue("jobs").typed().call({ revision });
+
+  const reads = [
+    [client.status(), lock.get(), queue.get(), group.get(), group.terms(), group.messages("chat").sendToAll("")],
+    [client.group("shards").shards(), client.group("shards").owner("key"), map.getWithExpiry("key")],
+    [map.add("sum"), map.counter("sum").reserve(2), map.transact([], [{ key: "sum", add: 1 }])],
+    [map.watch(), map.list(), group.watch(), group.leaders(), queue.consume()].map((items) => items.next()),
+  ];
+  results.push(await Promise.all(reads.flat()));
+  assert.doesNotMatch(JSON.stringify(results) + inspect(results, { depth: null }), /secret/);
+  assert.equal((logged(await map.get("key")) as { revision: string }).revision, String(revision));
+  assert.match(await map.get("").then(() => "", JSON.stringify), /"message":"key/);
+});
+
+testWithSidecar("a fence that has travelled as JSON still fences", async (client) => {
+  const writer = async () =>
+    client.map("map").fenced(logged(await client.lock("lock").run((guard) => guard.fence())) as Fence);
+  const [earlier, later] = [await writer(), await writer()];
+  await later.put("key", "");
+  await assert.rejects(earlier.put("key", ""), { code: "stale_term" });
+});
