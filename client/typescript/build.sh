@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the TypeScript SDK into dist, and then each given project that uses it: ./build.sh [DIRECTORY…]
 # A project's tsconfig.json has an outDir in target/typescript, where `@coterie/client` resolves to this package.
+# A project with a package-lock.json gets its dependencies installed.
 # A step whose inputs have not changed is skipped, and concurrent builds take turns.
 set -euo pipefail
 projects=()
@@ -14,7 +15,7 @@ if command -v flock >/dev/null; then flock 9; fi
 # step STAMP COMMAND INPUT…
 step() {
     local inputs
-    inputs=$(find "${@:3}" -name generated -prune -o -type f -exec cksum {} + | LC_ALL=C sort | cksum)
+    inputs=$(find "${@:3}" \( -name generated -o -name node_modules \) -prune -o -type f -exec cksum {} + | LC_ALL=C sort | cksum)
     if [[ ! -f $1 || $(<"$1") != "$inputs" ]]; then
         rm -f "$1"
         "$2"
@@ -42,5 +43,10 @@ step node_modules/.inputs install package-lock.json
 step dist/.inputs compile_sdk src scripts tsconfig.json package-lock.json ../../proto/coterie/v1
 [[ $built/node_modules/@coterie/client -ef . ]] || ln -sfn "$PWD" "$built/node_modules/@coterie/client"
 for project in ${projects[@]+"${projects[@]}"}; do
-    step "$built/inputs-$(cksum <<<"$project" | cut -d' ' -f1)" compile_project "$project" dist/.inputs
+    if [[ -f $project/package-lock.json ]]; then
+        (cd "$project"; step node_modules/.inputs install package-lock.json)
+    fi
+    if [[ -f $project/tsconfig.json ]]; then
+        step "$built/inputs-$(cksum <<<"$project" | cut -d' ' -f1)" compile_project "$project" dist/.inputs
+    fi
 done
