@@ -35,7 +35,7 @@ updates:
       maven: {patterns: ["*"]}
 
   - package-ecosystem: npm
-    directories: [/client/typescript, /tests/openapi]
+    directories: [/client/typescript, /examples/node, /tests/openapi]
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
     groups:

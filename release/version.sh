@@ -17,6 +17,7 @@ copies=(
   client/python/pyproject.toml '\nversion = "'
   client/typescript/package.json "$npm_version"
   client/typescript/package-lock.json "$npm_version"
+  examples/node/package-lock.json "$npm_version"
   docs/install.md '(at version |coterie[-:@ ]|coterie-client-|coterie-sidecar |@v|--version |--tag v)'
   docs/releasing.md 'VERSION='
 )
