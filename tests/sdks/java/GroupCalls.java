@@ -28,8 +28,8 @@ final class GroupCalls {
           ? group.create(new GroupConfig(request.duration("release_timeout"), request.integer("max_members")))
           : group.create(), GroupCalls::groupInfo);
       case "group.get" -> request.then(group.get(), GroupCalls::groupInfo);
-      case "group.configure" -> request.then(
-          group.configure(GroupConfig.defaults().withMaxMembers(request.integer("max_members"))),
+      case "group.configure" -> request.then(group.get().thenCompose(
+          found -> group.configure(found.config().withMaxMembers(request.integer("max_members")))),
           GroupCalls::groupInfo);
       case "group.terms" -> request.each(
           election.terms(), term -> Map.of("term", term.term(), "leader", term.leader(), "cause", term.cause()));
