@@ -1,8 +1,9 @@
-// The work of the billing service. A transaction covers one map, so all data lies in the map `billing`:
+// The work of the billing service. A transaction covers one map, and at most 16 locks can fence one map.
 //
-//   order/ID, total/ACCOUNT      written by a request, under the account's lock
-//   invoice/ID, unbooked/ID      written by a worker
-//   ledger/debit, ledger/credit  written by the leader, which deletes unbooked/ID
+//   map             keys                           written by
+//   account-NAME    order/ID, total                a request, under the account's lock
+//   billing         invoice/ID, unbooked/ID        a worker
+//   billing         ledger/debit, ledger/credit    the leader, which deletes unbooked/ID
 const { hasCode, retry } = require("@coterie/client");
 
 /** @import { Client, Job, Leadership } from "@coterie/client" */
@@ -30,8 +31,8 @@ class Billing {
   async placeOrder(account, { id, cents }) {
     const storedCents = await this.client.lock(`account-${account}`).run(
       async (guard) => {
-        const data = this.data.fenced(guard.fence());
-        const total = Number((await data.getFenced(`total/${account}`))?.value ?? 0);
+        const data = this.client.map(`account-${account}`).fenced(guard.fence());
+        const total = Number((await data.getFenced("total"))?.value ?? 0);
         const earlier = await data.get(`order/${id}`);
         if (earlier) return Number(earlier.value);
 
@@ -39,14 +40,14 @@ class Billing {
           [{ key: `order/${id}`, ifAbsent: true }],
           [
             { key: `order/${id}`, value: String(cents) },
-            { key: `total/${account}`, value: String(total + cents) },
+            { key: "total", value: String(total + cents) },
           ],
         );
         return cents;
       },
       { waitMs: LOCK_WAIT_MS },
     );
-    await retry(() => this.invoices.submit({ id, cents: storedCents }));
+    await retry(() => this.invoices.submit({ id: `${account}/${id}`, cents: storedCents }));
   }
 
   /** @param {Job<Order>} job */
@@ -80,10 +81,15 @@ class Billing {
   }
 
   async report() {
+    /** @type {Record<string, number>} */
+    const totals = {};
+    for await (const { name } of this.client.maps({ prefix: "account-" })) {
+      const total = await this.client.map(name).get("total");
+      if (total) totals[name.slice("account-".length)] = Number(total.value);
+    }
+
     // One page of a listing is one read, so debit and credit are of the same moment.
-    const [totals, invoices, ledger] = await Promise.all(
-      ["total/", "invoice/", "ledger/"].map((prefix) => this.#amounts(prefix)),
-    );
+    const [invoices, ledger] = await Promise.all([this.#amounts("invoice/"), this.#amounts("ledger/")]);
     return { totals, invoices: Object.keys(invoices).length, debit: 0, credit: 0, ...ledger };
   }
 

@@ -25,13 +25,13 @@ async function startReplica() {
   return replica;
 }
 
-async function order({ port }, id, cents) {
+async function order({ port }, id, cents, account = "ada") {
   const request = {
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ id, cents }),
   };
-  return (await fetch(`http://127.0.0.1:${port}/accounts/ada/orders`, request)).status;
+  return (await fetch(`http://127.0.0.1:${port}/accounts/${account}/orders`, request)).status;
 }
 
 async function until(condition) {
@@ -50,6 +50,14 @@ test("orders that reach two replicas at once are each booked once", async () => 
 
   expect(new Set(statuses)).toEqual(new Set([201]));
   expect(await reportOnceBooked(both[0], 25)).toEqual({ totals: { ada: 25 }, invoices: 5, debit: 25, credit: 25 });
+});
+
+test("each of many accounts has its own orders", async () => {
+  const [replica, accounts] = [await startReplica(), [..."abcdefghijklmnopqrst"]];
+  for (const account of accounts) expect(await order(replica, "o-1", 1, account)).toBe(201);
+
+  const { totals } = await reportOnceBooked(replica, accounts.length);
+  expect(totals).toEqual(Object.fromEntries(accounts.map((account) => [account, 1])));
 });
 
 test("an order without an amount is refused", async () => {
