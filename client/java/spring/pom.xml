@@ -48,6 +48,18 @@
         </exclusion>
       </exclusions>
     </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+      <version>2.21.4</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>tools.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+      <version>3.1.8</version>
+      <optional>true</optional>
+    </dependency>
     <!-- The compiler reads these annotations on Spring's Health. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
@@ -76,6 +88,25 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-jdbc</artifactId>
+      <version>6.2.19</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.h2database</groupId>
+      <artifactId>h2</artifactId>
+      <version>2.3.232</version>
+      <scope>test</scope>
+    </dependency>
+    <!-- ShedLock's suite for providers. Maven Central has no later version of it. -->
+    <dependency>
+      <groupId>net.javacrumbs.shedlock</groupId>
+      <artifactId>shedlock-test-support</artifactId>
+      <version>6.6.1</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -113,6 +144,7 @@
               </systemPropertyVariables>
               <classpathDependencyExcludes>
                 <exclude>org.springframework.boot:spring-boot-health</exclude>
+                <exclude>tools.jackson.core:*</exclude>
               </classpathDependencyExcludes>
             </configuration>
           </execution>
@@ -128,7 +160,8 @@
               </systemPropertyVariables>
               <classpathDependencyExcludes>
                 <exclude>org.springframework*:*</exclude>
-                <exclude>net.javacrumbs.shedlock:*</exclude>
+                <exclude>net.javacrumbs.shedlock:shedlock-core</exclude>
+                <exclude>net.javacrumbs.shedlock:shedlock-spring</exclude>
                 <exclude>io.micrometer:*</exclude>
                 <exclude>io.projectreactor:*</exclude>
                 <exclude>ch.qos.logback:*</exclude>
@@ -137,8 +170,19 @@
                 <exclude>org.yaml:*</exclude>
                 <exclude>jakarta.annotation:*</exclude>
                 <exclude>com.fasterxml*:*</exclude>
+                <exclude>tools.jackson.core:*</exclude>
               </classpathDependencyExcludes>
               <additionalClasspathDependencies>
+                <dependency>
+                  <groupId>org.springframework.boot</groupId>
+                  <artifactId>spring-boot-starter-jackson</artifactId>
+                  <version>${boot4.version}</version>
+                </dependency>
+                <dependency>
+                  <groupId>org.springframework</groupId>
+                  <artifactId>spring-jdbc</artifactId>
+                  <version>7.1.0</version>
+                </dependency>
                 <dependency>
                   <groupId>org.springframework.boot</groupId>
                   <artifactId>spring-boot-starter-actuator</artifactId>

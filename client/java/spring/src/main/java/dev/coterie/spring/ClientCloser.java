@@ -1,29 +1,48 @@
 package dev.coterie.spring;
 
 import dev.coterie.Coterie;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import org.springframework.beans.factory.DisposableBean;
-import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.PriorityOrdered;
 
 /**
- * Closes the client after the application's beans, so that an executor's last tasks keep their locks. Spring destroys
- * beans in the reverse order of their creation, and creates a factory's post-processors first.
+ * Closes each client bean, also the application's own, after the other beans, so that an executor's last tasks keep
+ * their locks. Spring destroys beans in the reverse order of their creation, and creates post-processors first.
  */
-final class ClientCloser implements BeanFactoryPostProcessor, DisposableBean {
-  private volatile Coterie client;
+final class ClientCloser implements BeanPostProcessor, PriorityOrdered, DisposableBean {
+  /** The destroy method of a bean that Spring does not close. */
+  private static final String NONE = "";
 
-  Coterie closeLast(Coterie connected) {
-    client = connected;
-    return connected;
+  private final ConfigurableListableBeanFactory beans;
+  private final List<Coterie> clients = new CopyOnWriteArrayList<>();
+
+  ClientCloser(ConfigurableListableBeanFactory beans) {
+    this.beans = beans;
   }
 
   @Override
-  public void postProcessBeanFactory(ConfigurableListableBeanFactory factory) {}
+  public Object postProcessBeforeInitialization(Object bean, String name) {
+    if (bean instanceof Coterie client && beans.containsBeanDefinition(name)) {
+      BeanDefinition definition = beans.getMergedBeanDefinition(name);
+      if (definition.isSingleton() && !NONE.equals(definition.getDestroyMethodName())) {
+        definition.setDestroyMethodName(NONE);
+        clients.add(client);
+      }
+    }
+    return bean;
+  }
+
+  @Override
+  public int getOrder() {
+    return LOWEST_PRECEDENCE;
+  }
 
   @Override
   public void destroy() {
-    if (client != null) {
-      client.close();
-    }
+    clients.forEach(Coterie::close);
   }
 }

@@ -1,119 +1,36 @@
 package dev.coterie.spring;
 
-import dev.coterie.Coterie;
-import dev.coterie.Tracer;
-import java.util.List;
-import net.javacrumbs.shedlock.core.LockProvider;
-import org.apache.commons.logging.LogFactory;
+import java.util.Optional;
+import java.util.OptionalLong;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
-import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
-import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
-import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.annotation.Bean;
-import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
-import org.springframework.integration.leader.Candidate;
-import org.springframework.integration.leader.DefaultCandidate;
-import org.springframework.integration.leader.event.DefaultLeaderEventPublisher;
-import org.springframework.integration.leader.event.LeaderEventPublisher;
-import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
-import org.springframework.integration.support.locks.LockRegistry;
-import org.springframework.util.StringUtils;
 import org.springframework.util.function.SingletonSupplier;
 
 /** Provides a client, and an adapter for each library that the application has. Its own beans take precedence. */
 @AutoConfiguration
-@EnableConfigurationProperties({CoterieProperties.class, FailoverProperties.class})
-@Import(HealthConfiguration.class)
+@Import(EnabledConfiguration.class)
 public final class CoterieAutoConfiguration {
-  @Bean
-  static ClientCloser coterieCloser() {
-    return new ClientCloser();
-  }
-
-  @Bean(destroyMethod = "")
-  @ConditionalOnMissingBean
-  Coterie coterie(CoterieProperties properties, ObjectProvider<Tracer> tracer, ClientCloser closer) {
-    Coterie.Builder builder = Coterie.builder().timeout(properties.timeout());
-    tracer.ifAvailable(builder::tracer);
-
-    // Spring also binds COTERIE_ENDPOINT to the property, but the SDK prefers COTERIE_SOCKET to that variable.
-    String endpoint = properties.endpoint();
-    if (StringUtils.hasText(endpoint) && !endpoint.equals(System.getenv("COTERIE_ENDPOINT"))) {
-      builder.endpoint(endpoint);
-    }
-    if (StringUtils.hasText(properties.token())) {
-      builder.token(properties.token());
-    }
-    return closer.closeLast(builder.connect());
-  }
-
-  @Bean
-  ReplicaElection coterieElection(
-      Coterie client, CoterieProperties properties, FailoverProperties failover, Environment environment) {
-    String group = properties.leader().group();
-    String name = StringUtils.hasText(group) ? group : environment.getProperty("spring.application.name", "");
-    return new ReplicaElection(client, name.strip(), properties, failover);
-  }
-
-  /** A post-processor is created before the properties' bean. */
+  /** It exists with {@code coterie.enabled=false} too, or every replica would run the leader's methods. */
   @Bean
   static LeaderOnlyPostProcessor coterieLeaderOnly(ObjectProvider<ReplicaElection> election, Environment environment) {
-    return new LeaderOnlyPostProcessor(SingletonSupplier.of(election::getObject), leader(environment).allScheduled());
+    // A post-processor is created before the properties' bean.
+    var leader = Binder.get(environment).bindOrCreate("coterie.leader", CoterieProperties.Leader.class);
+    return new LeaderOnlyPostProcessor(
+        SingletonSupplier.of(() -> Optional.ofNullable(election.getIfAvailable())), leader.allScheduled());
   }
 
-  private static CoterieProperties.Leader leader(Environment environment) {
-    return Binder.get(environment).bindOrCreate("coterie.leader", CoterieProperties.Leader.class);
-  }
-
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(LockRegistry.class)
-  static class IntegrationConfiguration {
-    @Bean
-    @ConditionalOnMissingBean(LockRegistry.class)
-    CoterieLockRegistry coterieLockRegistry(Coterie client, CoterieProperties properties) {
-      return new CoterieLockRegistry(client, properties.lockPrefix().strip());
-    }
-
-    @Bean
-    @ConditionalOnMissingBean(LockRegistryLeaderInitiator.class)
-    SmartInitializingSingleton coterieLeaderEvents(ReplicaElection election, CoterieProperties properties,
-        ObjectProvider<Candidate> candidates, ObjectProvider<LeaderEventPublisher> publishers,
-        ApplicationEventPublisher context, Environment environment) {
-      return () -> {
-        if (!properties.leader().events()) {
-          return;
-        }
-        List<Candidate> declared = candidates.orderedStream().toList();
-        boolean isRequested = !declared.isEmpty() || environment.containsProperty("coterie.leader.events");
-        if (!isRequested && !election.hasName()) { // The application may use Spring Integration only for its locks.
-          LogFactory.getLog(CoterieAutoConfiguration.class).warn(
-              "leader events are off, because the election has no name; set spring.application.name to get them");
-          return;
-        }
-
-        List<Candidate> fallback = List.of(new DefaultCandidate(null, properties.leader().role().strip()));
-        LeaderEventPublisher publisher = publishers.getIfAvailable(() -> new DefaultLeaderEventPublisher(context));
-
-        for (Candidate candidate : declared.isEmpty() ? fallback : declared) {
-          election.inEachTerm(term -> new CandidateContext(candidate, publisher, term, election.failures).lead());
-        }
-      };
-    }
-  }
-
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(LockProvider.class)
-  static class ShedLockConfiguration {
-    @Bean
-    @ConditionalOnMissingBean(LockProvider.class)
-    CoterieLockProvider coterieLockProvider(Coterie client, CoterieProperties properties) {
-      return new CoterieLockProvider(client, properties.lockPrefix().strip());
-    }
+  /** It is lazy, so that only an application that uses it joins the election. */
+  @Bean
+  @Lazy
+  @ConditionalOnMissingBean
+  LeaderStatus coterieLeaderStatus(Optional<ReplicaElection> election) {
+    election.ifPresent(ReplicaElection::require);
+    return () -> election.map(ReplicaElection::term).orElse(OptionalLong.empty());
   }
 }

@@ -23,6 +23,13 @@ public record CoterieProperties(
     @DefaultValue("") String lockPrefix,
     @DefaultValue Leader leader) {
 
+  /** Hides the token. */
+  @Override
+  public String toString() {
+    return "CoterieProperties[endpoint=%s, token=%s, timeout=%s, lockPrefix=%s, leader=%s]"
+        .formatted(endpoint, token == null ? null : "******", timeout, lockPrefix, leader);
+  }
+
   /**
    * The settings under {@code coterie.leader}.
    *

@@ -1,5 +1,6 @@
 package dev.coterie.spring;
 
+import dev.coterie.FencedLock;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
@@ -7,22 +8,22 @@ import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import org.springframework.aop.support.AopUtils;
-import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /**
- * Gives a lock the interface {@code DistributedLock}, which exists only in Spring Integration 7. Its TTL serves to free
- * the lock of a crashed holder. Coterie's lease does that, so the TTL is not used.
+ * Gives a lock the interfaces {@link CoterieLock} and {@code DistributedLock}, which only Spring Integration 7 has.
+ * Its TTL serves to free the lock of a crashed holder. Coterie's lease does that, so the TTL is not used.
  */
-record DistributedLockAdapter(Lock lock) implements InvocationHandler {
+record DistributedLockAdapter(FencedLock lock) implements InvocationHandler {
   private static final String NAME = "org.springframework.integration.support.locks.DistributedLock";
-  private static final ClassLoader LOADER = LockRegistry.class.getClassLoader();
+  private static final ClassLoader LOADER = CoterieLock.class.getClassLoader();
   private static final Class<?> TYPE =
       ClassUtils.isPresent(NAME, LOADER) ? ClassUtils.resolveClassName(NAME, LOADER) : Lock.class;
 
-  static Lock adapt(Lock lock) {
-    return (Lock) Proxy.newProxyInstance(LOADER, new Class<?>[] {TYPE}, new DistributedLockAdapter(lock));
+  static CoterieLock adapt(FencedLock lock) {
+    Class<?>[] interfaces = {CoterieLock.class, TYPE};
+    return (CoterieLock) Proxy.newProxyInstance(LOADER, interfaces, new DistributedLockAdapter(lock));
   }
 
   @Override
@@ -34,6 +35,8 @@ record DistributedLockAdapter(Lock lock) implements InvocationHandler {
       return AopUtils.invokeJoinpointUsingReflection(lock, method, arguments);
     }
     return switch (method.getName()) {
+      case "guard" -> lock.guard();
+      case "isHeldByCurrentThread" -> lock.isHeldByCurrentThread();
       case "lock" -> {
         lock.lock();
         yield null;

@@ -2,8 +2,11 @@ package dev.coterie.spring;
 
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
+import java.util.Optional;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.framework.autoproxy.AbstractBeanFactoryAwareAdvisingPostProcessor;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
@@ -19,11 +22,14 @@ import org.springframework.util.ReflectionUtils;
 @SuppressWarnings("serial")
 final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPostProcessor
     implements SmartInitializingSingleton {
-  private final Supplier<ReplicaElection> election;
+  private static final Log LOG = LogFactory.getLog(LeaderOnlyPostProcessor.class);
+
+  /** It is empty with {@code coterie.enabled=false}. */
+  private final Supplier<Optional<ReplicaElection>> election;
   private final boolean allScheduled;
   private volatile boolean hasFoundMethods;
 
-  LeaderOnlyPostProcessor(Supplier<ReplicaElection> election, boolean allScheduled) {
+  LeaderOnlyPostProcessor(Supplier<Optional<ReplicaElection>> election, boolean allScheduled) {
     this.election = election;
     this.allScheduled = allScheduled;
 
@@ -36,7 +42,10 @@ final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPost
     advisor = new DefaultPointcutAdvisor(pointcut, (MethodInterceptor) call -> {
       Class<?> type = ClassUtils.getUserClass(call.getThis());
       Method method = AopUtils.getMostSpecificMethod(call.getMethod(), type);
-      election.get().runIfLeader(ClassUtils.getQualifiedMethodName(method, type), isScheduled(method), call::proceed);
+      Optional<ReplicaElection> enabled = election.get();
+      if (enabled.isPresent()) {
+        enabled.get().runIfLeader(ClassUtils.getQualifiedMethodName(method, type), isScheduled(method), call::proceed);
+      }
       return null;
     });
     setProxyTargetClass(true);
@@ -60,7 +69,8 @@ final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPost
   @Override
   public void afterSingletonsInstantiated() {
     if (hasFoundMethods) {
-      election.get().require();
+      election.get().ifPresentOrElse(ReplicaElection::require,
+          () -> LOG.warn("leader-only methods are skipped, because coterie.enabled is false"));
     }
   }
 

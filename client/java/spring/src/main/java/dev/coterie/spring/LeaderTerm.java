@@ -9,6 +9,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.core.NestedExceptionUtils;
+import org.springframework.util.ClassUtils;
 
 /**
  * A term in which this replica leads, with the threads that work in it.
@@ -20,9 +21,11 @@ import org.springframework.core.NestedExceptionUtils;
 public final class LeaderTerm {
   private static final Log LOG = LogFactory.getLog(LeaderTerm.class);
   private static final ThreadLocal<LeaderTerm> CURRENT = new ThreadLocal<>();
+  private static final boolean HAS_TRANSACTIONS =
+      ClassUtils.isPresent("org.springframework.transaction.TransactionManager", LeaderTerm.class.getClassLoader());
 
+  final long number;
   private final Election election;
-  private final long number;
   private final Map<Thread, Cancellation.Source> threads = new ConcurrentHashMap<>();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
   private final CompletableFuture<Void> idle = new CompletableFuture<>();
@@ -62,7 +65,11 @@ public final class LeaderTerm {
       try {
         work.run();
       } catch (Throwable error) {
-        if (!(exit() && NestedExceptionUtils.getMostSpecificCause(error) instanceof InterruptedException)) {
+        boolean wasInterrupted = exit();
+        if (wasInterrupted && HAS_TRANSACTIONS) {
+          InterruptRollback.forbidCommit(error);
+        }
+        if (!(wasInterrupted && NestedExceptionUtils.getMostSpecificCause(error) instanceof InterruptedException)) {
           throw error;
         }
         return;

@@ -10,6 +10,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalLong;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -17,6 +18,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -33,8 +35,9 @@ final class ReplicaElection implements SmartLifecycle {
   private static final long FAILURES_CHECK_MS = 730;
 
   final LeaderFailures failures;
+  final AtomicLong termsBegun = new AtomicLong();
+  final String groupName;
   private final Coterie client;
-  private final String groupName;
   private final Duration releaseTimeout;
   private final Duration confirmTimeout;
   private final Duration startTimeout;
@@ -57,6 +60,11 @@ final class ReplicaElection implements SmartLifecycle {
 
   Optional<String> suspension() {
     return client.getGroup(groupName).election().suspension();
+  }
+
+  OptionalLong term() {
+    LeaderTerm term = latestTerm;
+    return term != null && term.isValid() ? OptionalLong.of(term.number) : OptionalLong.empty();
   }
 
   boolean hasName() {
@@ -153,6 +161,7 @@ final class ReplicaElection implements SmartLifecycle {
     var term = new LeaderTerm(group.election(), number);
     try {
       LOG.info("leadership began group=" + LogText.quoted(groupName) + " term=" + number);
+      termsBegun.incrementAndGet();
       latestTerm = term;
       if (!isRunning) {
         term.end(); // `leave` may have seen the term before this one

@@ -4,8 +4,12 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
 
 import dev.coterie.Coterie;
+import dev.coterie.spring.LeaderOnlyTest.Gate;
+import java.time.Duration;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletionException;
@@ -46,6 +50,23 @@ class AutoConfigurationTest extends SpringTestBase {
     }
   }
 
+  @Test
+  void a_disabled_starter_has_no_client_and_never_leads() throws Exception {
+    var application = start(Gate.class, "coterie.enabled=off");
+    for (Class<?> type : List.of(Coterie.class, LockRegistry.class, LockProvider.class)) {
+      assertEquals(Set.of(), application.getBeansOfType(type).keySet());
+    }
+    assertFalse(application.containsBean("coterieHealthIndicator"));
+    assertFalse(application.getBean(LeaderStatus.class).isLeader());
+    application.getBean(Gate.class).run(() -> fail("it ran"));
+  }
+
+  @Test
+  void the_text_of_the_properties_hides_the_token() {
+    String text = new CoterieProperties("unix:/api", "s3cret", Duration.ZERO, "", null).toString();
+    assertTrue(text.contains("unix:/api") && !text.contains("s3cret"), text);
+  }
+
   static class OwnBeans {
     @Bean
     DefaultLockRegistry registry() {
@@ -84,5 +105,7 @@ class AutoConfigurationTest extends SpringTestBase {
     assertStartFails("release-timeout: is PT2H", Application.class, "coterie.leader.release-timeout=2h");
     assertStartFails("confirm-timeout: is PT0.5S", Application.class, "coterie.leader.confirm-timeout=500ms");
     assertStartFails("max-failures: is -1", Application.class, "coterie.leader.max-failures=-1");
+    assertStartFails("coterie.enabled", Application.class, "coterie.enabled=ture");
+    assertStartFails("coterie.json", Application.class, "coterie.json=gson");
   }
 }

@@ -10,6 +10,7 @@ import dev.coterie.spring.LeaderEventsTest.Listener;
 import dev.coterie.spring.LeaderOnlyTest.Gate;
 import dev.coterie.spring.LeaderOnlyTest.LongJob;
 import dev.coterie.spring.LeaderOnlyTest.Probe;
+import io.micrometer.core.instrument.MeterRegistry;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
@@ -38,6 +39,7 @@ class FailoverTest extends SpringTestBase {
     observer.getGroup(GROUP).election().stepDown("test");
     until(() -> healthDetails(application).contains("term " + term));
     assertEquals("UP", health(application, "coterie"));
+    assertEquals(1, application.getBean(MeterRegistry.class).get("coterie.leader.suspended").gauge().value());
     var successor = start(LongJob.class);
     long between = next(successor.getBean(Probe.class).started);
     long successorId = group().leader();
@@ -111,6 +113,7 @@ class FailoverTest extends SpringTestBase {
     var failing = start(work, EVENTS, "logging.level.org.springframework.scheduling=off");
     long term = group().term();
     until(() -> healthDetails(failing).contains("the disk is full"));
+    assertEquals(1, failing.getBean(MeterRegistry.class).get("coterie.leader.failing").gauge().value());
 
     assertEquals(term + 1, next(start(LongJob.class).getBean(Probe.class).started));
   }

@@ -2,6 +2,7 @@ package dev.coterie.spring;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -43,6 +44,21 @@ class LockRegistryTest extends SpringTestBase {
     assertFalse(theirs.obtain("a").tryLock());
     mine.obtain("a").unlock();
     assertTrue(theirs.obtain("a").tryLock());
+  }
+
+  @Test
+  void a_key_has_one_lock_which_knows_its_fencing_token() {
+    CoterieLock lock = mine.obtain("a");
+    System.gc();
+    assertSame(lock, mine.obtain("a"));
+    assertFalse(lock.isHeldByCurrentThread());
+    assertThrows(IllegalMonitorStateException.class, lock::guard);
+
+    long earlier = sidecar.takeLock("a");
+    sidecar.returnLock("a");
+    lock.lock();
+    assertTrue(lock.isHeldByCurrentThread());
+    assertTrue(lock.guard().token() > earlier);
   }
 
   @Test

@@ -9,6 +9,7 @@ import dev.coterie.Coterie;
 import java.time.Clock;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -128,6 +129,20 @@ class ShedLockTest extends SpringTestBase {
     ClockProvider.setClock(Clock.offset(Clock.systemUTC(), HOUR));
     try {
       assertTrue(lock.extend(HOUR, Duration.ZERO).isEmpty());
+    } finally {
+      ClockProvider.setClock(Clock.systemUTC());
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(longs = {1, 99, 3_600_000})
+  void only_a_lock_below_the_shortest_ttl_ends_by_the_clock_of_a_rival(long atMostMs) {
+    Clock stopped = Clock.fixed(Instant.now(), ZoneOffset.UTC);
+    ClockProvider.setClock(stopped);
+    try {
+      mine.lock(job(Duration.ofMillis(atMostMs), Duration.ZERO)).orElseThrow();
+      ClockProvider.setClock(Clock.offset(stopped, Duration.ofMillis(atMostMs)));
+      assertEquals(atMostMs < 100, rivalLocks());
     } finally {
       ClockProvider.setClock(Clock.systemUTC());
     }

@@ -20,6 +20,8 @@ import java.util.concurrent.LinkedBlockingQueue;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
@@ -70,9 +72,18 @@ class ShutdownTest extends SpringTestBase {
     }
   }
 
-  @Test
-  void locks_work_until_the_last_bean_has_stopped() throws Exception {
-    var application = start(SlowToStop.class);
+  @Import(SlowToStop.class)
+  static class OwnClient {
+    @Bean
+    Coterie client(CoterieProperties properties) {
+      return Coterie.connect(properties.endpoint());
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(classes = {SlowToStop.class, OwnClient.class})
+  void locks_work_until_the_last_bean_has_stopped(Class<?> beans) throws Exception {
+    var application = start(beans);
     SlowToStop bean = application.getBean(SlowToStop.class);
     var locks = application.getBean(CoterieLockRegistry.class);
     locks.obtain("early").lock();

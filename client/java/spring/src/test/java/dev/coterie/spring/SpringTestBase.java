@@ -33,7 +33,7 @@ abstract class SpringTestBase {
   final Coterie observer = sidecar.client();
   private final List<ConfigurableApplicationContext> applications = new ArrayList<>();
 
-  @EnableAutoConfiguration
+  @EnableAutoConfiguration(excludeName = "org.springframework.boot.autoconfigure.jdbc.DataSourceAutoConfiguration")
   static class Application {}
 
   /** Starts an application with one bean, whose properties replace the defaults. */
