@@ -1,4 +1,4 @@
-# Run `mvn package` first.
+# Run `mvn package -DskipTests` first.
 ARG BASE=docker.io/library/eclipse-temurin:17-jre
 FROM ${BASE}
 COPY target/billing.jar /billing.jar

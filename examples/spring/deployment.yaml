@@ -19,6 +19,9 @@ spec:
       containers:
         - name: app
           image: localhost/coterie-spring:dev
+          env:
+            # For the whole service, replace this with SPRING_DATASOURCE_URL, _USERNAME and _PASSWORD, and probe :8080/healthz.
+            - {name: SPRING_PROFILES_ACTIVE, value: no-database}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

@@ -23,7 +23,7 @@ fi
 say 'building the starter and the example'
 mkdir -p target/java
 flock target/java/lock mvn -q -f client/java install -Dmaven.test.skip -Dcheckstyle.skip >&2
-mvn -q -f examples/spring package >&2
+mvn -q -f examples/spring package -Dmaven.test.skip >&2
 
 say 'gathering Java'
 rm -rf "$context"

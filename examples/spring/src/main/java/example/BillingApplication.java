@@ -4,7 +4,7 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.scheduling.annotation.EnableScheduling;
 
-/** An application whose replicas share one scheduled job. */
+/** A billing service whose replicas share locks, a task queue and a scheduled job. */
 @SpringBootApplication
 @EnableScheduling
 public class BillingApplication {

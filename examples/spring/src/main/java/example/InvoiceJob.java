@@ -4,11 +4,13 @@ import dev.coterie.spring.LeaderOnly;
 import dev.coterie.spring.LeaderTerm;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import org.springframework.context.annotation.Profile;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Component;
 
-/** A long job that must not run in two pods at once. */
+/** A long job that must not run in two pods at once. It only logs, which shows a failover without a database. */
 @Component
+@Profile("no-database")
 class InvoiceJob {
   private static final Logger LOG = LoggerFactory.getLogger(InvoiceJob.class);
   private static final int INVOICES = 600;
