@@ -42,7 +42,7 @@ ROWS: dict[str, tuple[Any, Any]] = {
     "text": (str, "grün <😀>"),
     "nothing": (str | None, None),
     "integer": (int, 9_007_199_254_740_993),
-    "float": (float, 0.1),
+    "float": (float, 0.09090909090909091),
     "decimal": (Decimal, Decimal("19.99")),
     "instant": (datetime, INSTANT),
     "time with offset": (datetime, datetime(2026, 5, 1, 12, tzinfo=timezone(timedelta(hours=2)))),

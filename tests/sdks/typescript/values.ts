@@ -11,7 +11,7 @@ const ROWS: Record<string, [unknown, ((json: never) => unknown)?]> = {
   text: ["grün <😀>"],
   nothing: [null],
   integer: [9_007_199_254_740_993n, (json) => BigInt(String(json))],
-  float: [0.1],
+  float: [0.09090909090909091],
   decimal: ["19.99", String],
   instant: [INSTANT, toDate],
   "time with offset": [new Date("2026-05-01T12:00:00+02:00"), toDate],

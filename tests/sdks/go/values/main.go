@@ -42,7 +42,7 @@ var rows = map[string]any{
 	"text":             "grün <😀>",
 	"nothing":          (*string)(nil),
 	"integer":          int64(9_007_199_254_740_993),
-	"float":            0.1,
+	"float":            0.09090909090909091,
 	"decimal":          json.Number("19.99"),
 	"instant":          instant,
 	"time with offset": time.Date(2026, 5, 1, 12, 0, 0, 0, time.FixedZone("", 2*60*60)),

@@ -67,7 +67,7 @@ public final class ValueTable {
       entry("text", new Row<>(String.class, "grün <😀>")),
       entry("nothing", new Row<>(String.class, null)),
       entry("integer", new Row<>(Long.class, 9_007_199_254_740_993L)),
-      entry("float", new Row<>(Double.class, 0.1)),
+      entry("float", new Row<>(Double.class, 0.09090909090909091)),
       entry("decimal", new Row<>(BigDecimal.class, new BigDecimal("19.99"))),
       entry("instant", new Row<>(Date.class, Date.from(INSTANT))),
       entry("time with offset", new Row<>(OffsetDateTime.class, NOON, OffsetDateTime::isEqual)),

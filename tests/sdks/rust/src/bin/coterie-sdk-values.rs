@@ -79,7 +79,7 @@ fn row(name: &str) -> Result<Box<dyn Row>, CodecError> {
         "text" => Box::new("grün <😀>".to_owned()),
         "nothing" => Box::new(None::<String>),
         "integer" => Box::new(9_007_199_254_740_993_i64),
-        "float" => Box::new(0.1_f64),
+        "float" => Box::new(0.090_909_090_909_090_91_f64),
         "decimal" => Box::new(Decimal("19.99".into())),
         "instant" => Box::new(instant),
         "time with offset" => Box::new("2026-05-01T12:00:00+02:00".parse::<Timestamp>()?),
