@@ -50,8 +50,10 @@ ALL_WIRES ?= $(SUITES)
 SDK_SIDECARS := members clients
 # The SDKs that are tested.
 SDK_LANGUAGES := go java python rust typescript
+# The example applications that test-frameworks rolls out.
+FRAMEWORKS := spring node fastapi
 # The languages run side by side, each with its own cluster. The first command installs and checks what they share.
-sdk_suite = tests/sdks/test.sh --quiet test_sources.py; \
+sdk_suite = tests/sdks/test.sh --quiet test_sources.py test_calls.py; \
 	$(MAKE) --no-print-directory --jobs 3 --output-sync $(SDK_LANGUAGES:%=sdk-scenarios-%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
 # SHARE=K/N runs every Nth test, scenario or seeded bug, from the Kth.
@@ -64,8 +66,8 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
-	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
+.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
 	test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
@@ -208,7 +210,7 @@ test-python: needs-cargo needs-python ## the same for Python, and the tests of t
 	$(call sdk_tests,python)
 	tests/tooz/test.sh
 
-test-java: needs-cargo needs-java ## the same for Java and Spring, and Guava's tests of a ConcurrentMap
+test-java: needs-cargo needs-java needs-postgresql ## the same for Java and Spring, and Guava's tests of a ConcurrentMap
 	$(BUILD)
 	client/java/test.sh
 
@@ -219,9 +221,15 @@ test-typescript: needs-cargo needs-typescript ## the same for TypeScript
 test-sdks: needs-sdks ## the scenarios that all SDKs share: make test-sdks SDK_LANGUAGES=go SDK_SIDECARS=clients
 	$(BUILD)
 	$(sdk_suite)
+	tests/sdks/test.sh --quiet test_values.py $(SDK_LANGUAGES:%=--language=%)
 
 sdk-scenarios-%:
-	tests/sdks/test.sh --ignore=test_sources.py --language=$* $(SDK_SIDECARS:%=--sidecars=%) $(SDK_FLAGS)
+	tests/sdks/test.sh --ignore=test_{sources,calls,values}.py --language=$* $(SDK_SIDECARS:%=--sidecars=%) $(SDK_FLAGS)
+
+test-frameworks: needs-sdks ## replace all replicas of each example application under load: make test-frameworks FRAMEWORKS=node
+	$(if $(filter spring,$(FRAMEWORKS)),@$(MAKE) --silent needs-postgresql)
+	$(BUILD)
+	for framework in $(FRAMEWORKS); do tests/frameworks/test.sh -k $$framework; done
 
 test-openapi: needs-cargo needs-python ## clients that are generated from the OpenAPI document, in TypeScript and Python; needs npm
 	$(BUILD)
@@ -380,6 +388,9 @@ needs-python:
 
 needs-java:
 	@command -v javac >/dev/null && command -v mvn >/dev/null || { echo 'a JDK or Maven is missing: sudo apt-get install default-jdk-headless maven' >&2; exit 1; }
+
+needs-postgresql:
+	@command -v pg_virtualenv >/dev/null || { echo 'PostgreSQL is missing: sudo apt-get install postgresql' >&2; exit 1; }
 
 needs-typescript:
 	@command -v npm >/dev/null && node -e 'process.exit(+(parseInt(process.versions.node) < 20))' || { echo 'Node.js 20 or newer is missing: https://nodejs.org' >&2; exit 1; }

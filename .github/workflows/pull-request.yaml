@@ -41,6 +41,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The table of values runs the SDKs of the last release.
+          fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.target }}
