@@ -21,5 +21,6 @@ async def test_listings_read_all_pages(clients: list[Client], name: str, monkeyp
 
 async def test_the_status_names_the_members_and_their_partitions(clients: list[Client]) -> None:
     status = await clients[0].status()
-    assert (status.state, len(status.members)) == ("running", 3)
-    assert set(status.partitions[0].replicas) == {member.name for member in status.members}
+    voters = [member for member in status.members if member.voter]
+    assert (status.state, [member.type for member in voters]) == ("running", 3 * ["persistent"])
+    assert set(status.partitions[0].replicas) == {member.name for member in voters}

@@ -1,6 +1,6 @@
 """The cluster as one sidecar sees it."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 
 from coterie.v1 import coterie_pb2 as v1
 
@@ -16,6 +16,12 @@ class ClusterMember:
     """Whether it votes in the management group."""
     reachable: bool
     """Whether this client's sidecar reaches it."""
+    type: str
+    address: str
+    refused: str
+    """Why its data directory is refused; empty if it is not."""
+    retired: bool
+    """Whether it should host no replicas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +37,18 @@ class PartitionStatus:
     has_quorum: bool
     read_only: str
     """Why it rejects writes; empty if it accepts them."""
+    term: int
+    """The Raft term, or the epoch of the primary."""
+    local: bool
+    """Whether this client's sidecar hosts a replica."""
+    applied: int
+    """The last log index that the local replica has applied."""
+    leaving: tuple[str, ...]
+    """The members whose replica is being removed."""
+    in_sync: tuple[str, ...]
+    """For primary-backup, the members that have every acknowledged write."""
+    data_losses: int
+    """For primary-backup, how often it has lost its data with all its in-sync replicas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +58,8 @@ class Status:
     member: str
     """The name of this client's sidecar."""
     cluster: str
+    cluster_id: str
+    """Empty until the sidecar has formed or found the cluster."""
     state: str
     """`starting`, `waiting_for_members`, `waiting_for_management_group`, `refused`, `running` or `draining`."""
     reason: str
@@ -52,20 +72,38 @@ class Status:
     """The partitions of all partition groups, the management group's first."""
 
 
-def status_from_wire(status: v1.StatusResponse) -> Status:
-    members = (ClusterMember(each.name, each.zone, each.version, each.voter, each.reachable) for each in status.members)
-    partitions = (
-        PartitionStatus(group.name, each.partition, each.leader, tuple(each.replicas), each.has_quorum, each.read_only)
-        for group in status.partition_groups
-        for each in group.partitions
+def _member_from_wire(member: v1.ClusterMember) -> ClusterMember:
+    return ClusterMember(**{field.name: getattr(member, field.name) for field in fields(ClusterMember)})
+
+
+def _partition_from_wire(group: str, partition: v1.PartitionStatus) -> PartitionStatus:
+    return PartitionStatus(
+        partition_group=group,
+        partition=partition.partition,
+        leader=partition.leader,
+        replicas=tuple(partition.replicas),
+        has_quorum=partition.has_quorum,
+        read_only=partition.read_only,
+        term=partition.term,
+        local=partition.local,
+        applied=partition.applied,
+        leaving=tuple(partition.leaving),
+        in_sync=tuple(partition.in_sync),
+        data_losses=partition.data_losses,
     )
+
+
+def status_from_wire(status: v1.StatusResponse) -> Status:
+    groups = status.partition_groups
+    partitions = (_partition_from_wire(group.name, each) for group in groups for each in group.partitions)
     return Status(
         member=status.member,
         cluster=status.cluster,
+        cluster_id=status.cluster_id,
         state=status.state,
         reason=status.reason,
         version=status.version,
         default_partition_group=status.default_partition_group,
-        members=tuple(members),
+        members=tuple(map(_member_from_wire, status.members)),
         partitions=tuple(partitions),
     )
