@@ -3,6 +3,7 @@ package coterie
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -45,7 +46,9 @@ type Client struct {
 	locks       wire.LocksClient
 	clusterInfo wire.ClusterInfoClient
 	tracing     atomic.Pointer[Tracer]
-	work        runningWork
+	work        runningWork // of leaders and shard owners
+	workers     runningWork
+	holders     runningWork // of locks and shares
 	overflow    overflowPacer
 
 	ordinaryStream  streamPool // for the calls that count against the in-flight limit
@@ -142,8 +145,24 @@ func (bearerToken) RequireTransportSecurity() bool { return false }
 // Close first cancels the work of leaders and shard owners, and stops the workers. It waits up to 5 s for them to return,
 // and for the holders of locks to release, so that no successor starts beside them. Work that calls Close itself waits
 // that whole time, and so does a program that closes without releasing its locks.
-func (c *Client) Close() error {
-	c.work.stop(defaultTimeout)
+func (c *Client) Close() error { return c.CloseWithin(defaultTimeout) }
+
+// CloseWithin is like [Client.Close], and sets how long running handlers and the holders of locks may go on. With 0, they
+// lose their tasks and locks at once. The cancelled work of leaders and shard owners has at least 5 s to return.
+func (c *Client) CloseWithin(grace time.Duration) error {
+	graceEnd := time.Now().Add(grace)
+	c.work.stop()
+	c.workers.stop()
+
+	// Locks are still granted, because a handler or a holder may need another one to finish.
+	unfinished := c.work.wait(max(grace, defaultTimeout)) + c.workers.wait(time.Until(graceEnd))
+	c.holders.wait(time.Until(graceEnd))
+
+	c.holders.stop()
+	if held := c.holders.wait(time.Until(graceEnd)); unfinished+held > 0 && grace > 0 {
+		defer slog.Warn("coterie: closed the client before its work had ended", "runs", unfinished, "locks", held, "grace", grace)
+	}
+
 	c.priorityStreams.close() // guards report their loss before the sidecar can grant their locks to others
 	return c.connection.Close()
 }

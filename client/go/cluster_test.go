@@ -116,7 +116,7 @@ func dialTo(t testing.TB, endpoint string) *Client {
 	t.Helper()
 	client, err := Dial(endpoint)
 	must(t, err)
-	t.Cleanup(func() { _ = client.Close() })
+	t.Cleanup(func() { _ = client.CloseWithin(0) })
 	return client
 }
 

@@ -80,17 +80,29 @@ func (m *Member) lead(ctx context.Context, work func(ctx context.Context, term T
 	}
 }
 
+// leaderWorkKey marks the context of a member's work, so that [Member.Leave] does not wait for its own caller.
+type leaderWorkKey struct{ member *Member }
+
 // leadIn runs work for one term, and then releases the term. It reports whether leadership ended before work returned.
 func (m *Member) leadIn(
 	ctx context.Context, term Term, work func(ctx context.Context, term Term) error,
 ) (lost bool, err error) {
-	leading, stop := context.WithCancelCause(ctx)
+	leading, stop := context.WithCancelCause(context.WithValue(ctx, leaderWorkKey{m}, true))
 	defer stop(nil)
 	end, ok := m.group.client.work.begin(func() {
 		stop(&Error{Code: ErrLeadershipEnded, Message: "the client closes", Retry: RetryNow})
 	})
 	if !ok {
 		<-m.Done() // Close ends the membership after the other work
+		return true, nil
+	}
+
+	unblockLeave, ok := m.leading.begin(func() {
+		stop(&Error{Code: ErrLeadershipEnded, Message: "this member leaves", Retry: RetryNow})
+	})
+	if !ok {
+		end()
+		<-m.Done()
 		return true, nil
 	}
 
@@ -106,6 +118,7 @@ func (m *Member) leadIn(
 
 	func() {
 		defer end()
+		defer unblockLeave()
 		defer m.markReleased(term) // after a panic, the monitor sends the release
 		err = runs.run(leading, func(ctx context.Context) error { return work(ctx, term) })
 		guarded, _ := m.Guard() // work may notice the end before its context does

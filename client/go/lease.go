@@ -50,7 +50,7 @@ func (l *lockLease) start(ctx context.Context, valid validity) error {
 	defer cancel()
 
 	var err error
-	if end, ok := l.lock.client.work.begin(func() {}); ok {
+	if end, ok := l.lock.client.holders.begin(func() {}); ok {
 		l.unblockClose = sync.OnceFunc(end)
 	} else {
 		err = clientClosed()

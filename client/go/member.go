@@ -52,6 +52,7 @@ type Member struct {
 	lifetime context.Context // ends with the membership
 	end      context.CancelFunc
 	tasks    waitGroup
+	leading  runningWork
 	// selfDue and shardsDue have a value if a Self or a SelfShards call is due.
 	selfDue, shardsDue chan struct{}
 	// unfinished is a term whose cancelled work has not returned, or 0.
@@ -226,9 +227,19 @@ func (m *Member) Release(ctx context.Context, term Term) error {
 }
 
 // Leave leaves the group. The membership ends even if Leave returns an error, because its stream closes.
+//
+// Leave first cancels the work of [Member.Lead], and waits up to 5 s for it, so that no successor starts beside it. Work
+// that calls Leave itself passes context.WithoutCancel of its own context, and is then not waited for.
 func (m *Member) Leave(ctx context.Context) error {
 	defer m.tasks.Wait()
 	defer m.end()
+
+	if ctx.Value(leaderWorkKey{m}) == nil {
+		deadline, _ := ctx.Deadline()
+		m.leading.stop()
+		m.leading.wait(capToDeadline(defaultTimeout, time.Now(), deadline))
+	}
+
 	m.markReleased(math.MaxUint64)
 	if m.lifetime.Err() != nil {
 		return nil

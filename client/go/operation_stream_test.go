@@ -261,7 +261,7 @@ func TestAGuardIsLostBeforeCloseReturns(t *testing.T) {
 	client := dial(t, 0)
 	guard, err := client.Lock(name(t)).Acquire(within(t))
 	must(t, err)
-	must(t, client.Close())
+	must(t, client.CloseWithin(0))
 	mustFail(t, guard.Err(), ErrTokenUnknown)
 }
 

@@ -147,7 +147,8 @@ func (r *shardRunner) drain(owned *ownedShards) {
 
 	// Until the sidecar has asked, it delivers messages, which must return to their senders.
 	<-asking.Done()
-	owned.deliveries.stop(confirmTimeout)
+	owned.deliveries.stop()
+	owned.deliveries.wait(confirmTimeout)
 }
 
 func (r *shardRunner) take(ctx context.Context, member *Member, most int, delay *time.Duration) error {

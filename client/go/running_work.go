@@ -2,6 +2,8 @@ package coterie
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -34,22 +36,30 @@ func (w *runningWork) begin(cancel func()) (end func(), ok bool) {
 	}, true
 }
 
-// stop cancels all work, and waits for it up to the limit.
-func (w *runningWork) stop(limit time.Duration) {
-	var pending []chan struct{}
+// stop cancels all work, and admits no more.
+func (w *runningWork) stop() {
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.isClosing = true
-	for returned, cancel := range w.cancels {
+	for _, cancel := range w.cancels {
 		cancel()
-		pending = append(pending, returned)
 	}
-	w.mu.Unlock()
+}
 
+// wait waits up to the limit for the work that runs at this moment, and returns how much work runs afterwards.
+func (w *runningWork) wait(limit time.Duration) int {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	for _, returned := range pending {
+	for _, returned := range w.pending() {
 		waitFor(ctx, returned)
 	}
+	return len(w.pending())
+}
+
+func (w *runningWork) pending() []chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Collect(maps.Keys(w.cancels))
 }
 
 func (w *runningWork) isStopped() bool {

@@ -54,7 +54,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 	stopping, stop := context.WithCancel(ctx)
 	defer stop()
-	end, ok := w.group.client.work.begin(stop)
+	end, ok := w.group.client.workers.begin(stop)
 	if !ok {
 		return clientClosed()
 	}

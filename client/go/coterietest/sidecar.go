@@ -70,7 +70,7 @@ func (s *Sidecar) Client() *coterie.Client {
 	if err != nil {
 		s.t.Fatalf("coterietest: %v", err)
 	}
-	s.t.Cleanup(func() { _ = client.Close() }) // the test may have closed it
+	s.t.Cleanup(func() { _ = client.CloseWithin(0) }) // the test may have closed it
 	return client
 }
 
