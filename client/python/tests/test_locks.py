@@ -153,7 +153,7 @@ async def test_more_tasks_wait_than_the_queue_of_a_lock_holds(endpoints: list[st
 
 @pytest.mark.parametrize("code", ["unreachable", "unknown"])
 async def test_a_limited_wait_does_not_add_the_clients_timeout(proxy: FaultProxy, name: str, code: str) -> None:
-    async with Client(proxy.endpoint, timeout=60) as client, asyncio.timeout(30):
+    async with Client(proxy.endpoint, timeout=60 if code == "unreachable" else 12) as client, asyncio.timeout(11):
         if code == "unreachable":
             proxy.cut()
         else:

@@ -30,8 +30,8 @@ G = TypeVar("G", bound=Lease)
 
 TTL_DEFAULT = 5.0
 """The default time to live of a lease, in seconds."""
-WAIT_OVERRUN = 1.0
-"""Seconds that the sidecar gets beyond a limited wait, to report its outcome."""
+WAIT_OVERRUN_SHARE = 0.2
+"""The share of the client's timeout that a connected sidecar gets beyond a limited wait, to report its outcome."""
 FULL_QUEUE_BACKOFF = RetryPolicy(first_pause=0.25, longest_pause=4.0, jitter=0.5)
 """The pauses of a request for which the lock's queue has no room. They are long, because each attempt is a write."""
 
@@ -117,7 +117,8 @@ class Lock(Acquirable[LockGuard]):
         """Holds the lock for the duration of the `async with` block.
 
         - `wait`: how many seconds to wait before failing with `lock_held`. 0: only if the lock is free. `None`: no
-          limit. If the sidecar does not respond, a wait fails a second late, and one of 0 after the client's timeout.
+          limit. Without a sidecar, a wait fails in time, and a silent one gets a further fifth of the client's timeout.
+          With 0, the request is retried for the client's timeout, like any call.
         - `ttl`: the lease's time to live, 1 to 3,600 seconds. The SDK renews the lease. If this process is paused,
           waiters get the lock when the lease expires. If it dies or its connection breaks, they get it at once.
 
@@ -146,7 +147,7 @@ class Acquisition(ABC, Generic[G]):
     async def hold(self, wait: float | None, ttl: float) -> AsyncIterator[G]:
         """Acquires, renews the lease for the duration of the block, and releases."""
         connection, work = self.lock.connection, self.lock.connection.work
-        overrun = min(connection.timeout, WAIT_OVERRUN) if wait and wait > 0 else connection.timeout
+        overrun = connection.timeout * (WAIT_OVERRUN_SHARE if wait and wait > 0 else 1)
         guard = await self._acquire(math.inf if wait is None else now() + wait, overrun, ttl or TTL_DEFAULT)
 
         caller = Caller()
@@ -197,6 +198,7 @@ class Acquisition(ABC, Generic[G]):
     async def _request(self, own: RequestId | None, until: float, overrun: float, ttl: float) -> G:
         """Acquires the lock, across broken connections."""
         connection, sent_at = self.lock.connection, now()
+        connect_by = until if until > sent_at else math.inf
 
         def time_left() -> float:
             return min(until - now() + overrun, TIMEOUT_MAX)
@@ -207,6 +209,8 @@ class Acquisition(ABC, Generic[G]):
             except Error as error:
                 # This outcome is final, even after an attempt with an unknown one.
                 if error.code == "lock_held" or _is_queue_full(error):
+                    return error
+                if error.code == "unreachable" and now() >= connect_by:
                     return error
                 raise
 
