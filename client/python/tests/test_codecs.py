@@ -149,6 +149,7 @@ Ids = TypeAliasType("Ids", list[UUID])
         (list[datetime], [NOON, NOON.replace(tzinfo=None), NOON.astimezone(timezone(timedelta(hours=-3)))]),
         (list[datetime | date], [NOON, NOON.date()]),
         (time, NOON.timetz()),
+        (dict[str, pydantic.HttpUrl], {"home": pydantic.HttpUrl("https://example.com/a")}),
         (list[timedelta], [timedelta(0), timedelta(seconds=10), timedelta(microseconds=-1), timedelta.max]),
         (tuple[Decimal, float, Any, Decimal | float], (LONG_DECIMAL, 0.1, {"a": [0.1]}, 0.1)),
         (list[Plan], list(Plan)),
@@ -213,6 +214,7 @@ def test_a_form_that_the_type_does_not_have_is_rejected(kind: Any, encoded: byte
     [
         (Login(passwords=[SecretStr("a")]), r"value.passwords\[0\]: a secret"),
         (Login(score=float("inf")), "Out of range"),
+        ({"password": SecretStr("a")}, "a secret"),
         (Decimal("NaN"), "JSON has no NaN"),
         ({(1, 2): 3}, "tuple cannot be a key"),
     ],

@@ -18,6 +18,11 @@ def is_model(kind: Any) -> bool:
     return hasattr(get_origin(kind) or kind, "__pydantic_validator__")
 
 
+def is_field_type(kind: Any) -> bool:
+    """Recognizes types such as `HttpUrl`, which also occur outside a model, as in the result of `model_dump`."""
+    return hasattr(kind, "__get_pydantic_core_schema__")
+
+
 class ModelAdapter:
     """Picks the options with which Pydantic reads what it has written."""
 

@@ -27,7 +27,7 @@ from typing import (
     get_type_hints,
 )
 
-from coterie._json_pydantic import is_model, model_adapter
+from coterie._json_pydantic import is_field_type, is_model, model_adapter
 from coterie._json_times import parse_datetime, parse_duration
 from coterie._json_writer import SCALAR_TYPES, TEXT_TYPES, to_json
 
@@ -111,6 +111,8 @@ class TypedDecoder:
         elif isinstance(kind, type) and issubclass(kind, Enum):
             convert, forms = self._choice(tuple(kind), kind), (*SCALAR_TYPES, Decimal, list, dict)
         elif not (isinstance(kind, type) and issubclass(kind, TEXT_TYPES)):
+            if is_field_type(kind):
+                return model_adapter(kind).read
             raise TypeError(f"json_codec cannot read {kind!r}; pass your own Codec(encode, decode)")
 
         def read(form: Any, path: str) -> Any:

@@ -17,7 +17,7 @@ from typing import Any
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
-from coterie._json_pydantic import CACHED_CLASSES_MAX, is_model, model_adapter
+from coterie._json_pydantic import CACHED_CLASSES_MAX, is_field_type, is_model, model_adapter
 from coterie._json_times import format_duration
 
 TEXT_TYPES = (UUID, Decimal, PurePath, ZoneInfo, IPv4Address, IPv6Address, IPv4Network, IPv6Network)
@@ -65,7 +65,9 @@ def _converter(kind: Any) -> Callable[[Any], Any] | None:
     if dataclasses.is_dataclass(kind):
         names = [field.name for field in dataclasses.fields(kind)]
         return lambda value: {name: getattr(value, name) for name in names}
-    return next((convert for kinds, convert in _FORMS if issubclass(kind, kinds)), None)
+
+    convert = next((convert for kinds, convert in _FORMS if issubclass(kind, kinds)), None)
+    return model_adapter(kind).write if convert is None and is_field_type(kind) else convert
 
 
 def _no_form(value: Any) -> TypeError:
