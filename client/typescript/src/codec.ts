@@ -1,4 +1,4 @@
-import { checkFunction, invalid } from "./arguments";
+import { checkFunction, checkOptions, invalid } from "./arguments";
 import { util } from "./builtins";
 import { parse, stringify } from "./json";
 
@@ -18,18 +18,29 @@ export interface CodecOptions<T, R> {
   replyCodec?: Codec<R> | undefined;
 }
 
+export interface JsonOptions {
+  /**
+   * For values that other languages write or read. Every integer beyond `Number.MAX_SAFE_INTEGER` is read as a `bigint`,
+   * and a `Buffer` is written as an array of bytes. Default: false.
+   */
+  portable?: boolean | undefined;
+}
+
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 
 /**
  * JSON. An empty value and `undefined` are `null`. `validate` checks each decoded value, as a schema's `parse` does.
  *
- * A `bigint` is written as an integer. An integer is read as a `bigint` only if a number would change its digits.
+ * A `bigint` is written as an integer. It comes back as a number up to `Number.MAX_SAFE_INTEGER`, and beyond as a `bigint`.
  */
-export function jsonCodec<T = unknown>(validate = (value: unknown) => value as T): Codec<T> {
+export function jsonCodec<T = unknown>(validate = (value: unknown) => value as T, options: JsonOptions = {}): Codec<T> {
   checkFunction("validate", validate);
+  const { portable = false } = checkOptions(options, ["portable"]);
+  if (typeof portable !== "boolean") throw invalid("portable", "a boolean", portable);
+
   return {
-    encode: (value) => stringify(value ?? null),
-    decode: (bytes) => validate(parse(utf8.decode(bytes).trim() || "null")),
+    encode: (value) => stringify(value ?? null, portable),
+    decode: (bytes) => validate(parse(utf8.decode(bytes), portable)),
   };
 }
 

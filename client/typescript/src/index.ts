@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 /// <reference types="node" preserve="true" />
 export { Client, type ClientOptions, type ListOptions } from "./client";
-export { bytesCodec, type Codec, type CodecOptions, jsonCodec, textCodec, type Value } from "./codec";
+export { bytesCodec, type Codec, type CodecOptions, jsonCodec, type JsonOptions, textCodec, type Value } from "./codec";
 export { CoterieError, hasCode, PermanentError, type RequestId, type RetryAdvice } from "./errors";
 export { type ShardOwner, shardOf, type Shards } from "./shard/owners";
 export { retry, type RetryOptions, type RetryPolicy } from "./retry";

@@ -1,4 +1,7 @@
 // JSON for what `JSON.stringify` rejects or drops, and for what `JSON.parse` rounds.
+//
+// A tab follows each `bigint` that a number cannot hold. Other readers skip it as white space, and this one gives the
+// `bigint` back. The digits alone cannot tell: programs compute with large numbers, such as Go's nanoseconds.
 import { crypto, util } from "./builtins";
 
 /** Starts a string that stands for an integer. Node.js 20 has neither `JSON.rawJSON` nor a reviver's source text. */
@@ -8,7 +11,11 @@ const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, "g");
 const COLLECTION = /\{(?:\}|"0":)/;
 /** A number keeps every integer with fewer digits. */
 const LONG_INTEGER = /(?:^|[\s:,[])-?\d{16}/;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*\t?/g;
+
+function isUnsafe(digits: string): boolean {
+  return !Number.isSafeInteger(Number(digits));
+}
 
 function replace(_: string, value: unknown): unknown {
   if (typeof value === "bigint") return `${MARK}${value}`;
@@ -21,27 +28,35 @@ function replace(_: string, value: unknown): unknown {
   return Object.fromEntries(entries);
 }
 
+/** A replacer gets the result of a `Buffer`'s `toJSON`, so this one looks at the original. */
+function replacePortably(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  return replace(key, util.types.isUint8Array(this[key]) ? this[key] : value);
+}
+
 /** Writes a `bigint` as an integer, a `Map` as an object, and a `Set` or a `Uint8Array` as an array. */
-export function stringify(value: unknown): string {
+export function stringify(value: unknown, isPortable: boolean): string {
   // A replacer is slow, so only the values that may need it get one.
   try {
     const text = JSON.stringify(value);
-    if (!COLLECTION.test(text)) return text;
+    if (!COLLECTION.test(text) && !(isPortable && text.includes('{"type":"Buffer"'))) return text;
   } catch {
     // Unless a bigint is the cause, the second attempt fails too.
   }
-  return JSON.stringify(value, replace).replace(MARKED, "$1");
+
+  const marked = JSON.stringify(value, isPortable ? replacePortably : replace);
+  return marked.replace(MARKED, (_, digits: string) => (isUnsafe(digits) ? `${digits}\t` : digits));
 }
 
-/** Reads an integer as a `bigint` if a number would change its digits. So each number of JavaScript stays a number. */
-export function parse(text: string): unknown {
-  const rounded: unknown = JSON.parse(text);
-  if (!LONG_INTEGER.test(text)) return rounded;
+/** Reads an unsafe integer as a `bigint` if it was written from one, or if `isPortable`. An empty text is `null`. */
+export function parse(text: string, isPortable: boolean): unknown {
+  const rounded: unknown = JSON.parse(text.trim() || "null");
+  if (!(isPortable || text.includes("\t")) || !LONG_INTEGER.test(text)) return rounded;
 
+  const integer = isPortable ? /^-?\d+\t?$/ : /^-?\d+\t$/;
   const marked = text.replace(STRING_OR_NUMBER, (token) =>
-    /^-?\d{16,}$/.test(token) && String(Number(token)) !== token ? `"${MARK}${token}"` : token,
+    integer.test(token) && isUnsafe(token) ? `"${MARK}${token.trim()}"` : token,
   );
-  return JSON.parse(marked, (_, value: unknown) =>
+  return JSON.parse(marked.trim(), (_, value: unknown) =>
     typeof value === "string" && value.startsWith(MARK) ? BigInt(value.slice(MARK.length)) : value,
   );
 }

@@ -5,6 +5,7 @@ import { type Fence, jsonCodec } from "@coterie/client";
 import { testWithSidecar } from "./support";
 
 const codec = jsonCodec();
+const portable = jsonCodec(undefined, { portable: true });
 const logged = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
 
 test("JSON keeps the digits of integers, and numbers stay numbers", () => {
@@ -12,7 +13,9 @@ test("JSON keeps the digits of integers, and numbers stay numbers", () => {
     2n ** 64n - 1n,
     -(2n ** 63n),
     2n ** 53n + 1n,
+    1_700_000_000_123_456_800n,
     2 ** 60,
+    1e21,
     1e20,
     1e300,
     0.1 + 0.2,
@@ -20,7 +23,24 @@ test("JSON keeps the digits of integers, and numbers stay numbers", () => {
     {},
   ];
   for (const value of [...values, { values }]) assert.deepEqual(codec.decode(Buffer.from(codec.encode(value))), value);
-  assert.equal(codec.encode({ id: 2n ** 53n + 1n }), '{"id":9007199254740993}');
+  assert.equal(codec.encode({ id: 2n ** 53n + 1n }), '{"id":9007199254740993\t}');
+});
+
+test("the large integers of other languages are numbers, and bigints for a portable codec", () => {
+  const text = "[\n\t1700000000123456789, 1700000000123456800, -9007199254740992, 9007199254740991, 1e21\n]";
+  assert.deepEqual(codec.decode(Buffer.from(text)), JSON.parse(text));
+  assert.deepEqual(portable.decode(Buffer.from(text)), [
+    1700000000123456789n,
+    1700000000123456800n,
+    -(2n ** 53n),
+    2 ** 53 - 1,
+    1e21,
+  ]);
+});
+
+test("a Buffer has the form of Node.js, and is an array for a portable codec", () => {
+  const value = { data: Buffer.of(0, 255) };
+  assert.deepEqual([codec.encode(value), portable.encode(value)], [JSON.stringify(value), '{"data":[0,255]}']);
 });
 
 test("JSON keeps the contents of collections", () => {

@@ -1,8 +1,10 @@
 // The table of values in TypeScript's types. test_values.py has the protocol.
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
-import { Client, jsonCodec } from "@coterie/client";
+import { Client, type Codec, jsonCodec } from "@coterie/client";
 
+/** This program is also built with the released SDK, whose codec has no options. */
+const codecOf: (validate: (json: unknown) => unknown, options: { portable: boolean }) => Codec<unknown> = jsonCodec;
 const INSTANT = new Date("2026-05-01T10:00:00.123Z");
 const toDate = (json: string) => new Date(json);
 
@@ -10,7 +12,7 @@ const toDate = (json: string) => new Date(json);
 const ROWS: Record<string, [unknown, ((json: never) => unknown)?]> = {
   text: ["grün <😀>"],
   nothing: [null],
-  integer: [9_007_199_254_740_993n, (json) => BigInt(String(json))],
+  integer: [9_007_199_254_740_993n, BigInt],
   float: [0.09090909090909091],
   decimal: ["19.99", String],
   instant: [INSTANT, toDate],
@@ -37,7 +39,7 @@ const ROWS: Record<string, [unknown, ((json: never) => unknown)?]> = {
 
 async function run(client: Client, [action, row = "", key = ""]: string[]): Promise<void> {
   const [value, validate] = ROWS[row] ?? assert.fail("no such row");
-  const codec = jsonCodec((json) => (validate ? validate(json as never) : json));
+  const codec = codecOf((json) => (validate ? validate(json as never) : json), { portable: true });
   if (action === "put") {
     await client.map("values").put(key, codec.encode(value));
   } else {
