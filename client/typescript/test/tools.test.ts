@@ -56,6 +56,25 @@ testWithSidecar("a bundle in ESM format elects a leader", async (_, sidecar) => 
   assert.equal(await client.group("group").lead(() => "led"), "led");
 });
 
+testWithSidecar(
+  "on Node.js before 20.16 the package works, and a bundle in ESM format says what to do",
+  async (_, sidecar) => {
+    const lead = (module: string): Promise<string> => {
+      const code = `
+      delete process.getBuiltinModule;
+      const { Client } = (await import(${JSON.stringify(module)})).default;
+      console.log(await new Client("${sidecar.endpoint}").group("group").lead(() => "led"));`;
+      return output(process.execPath, ["--input-type=module", "--eval", code]);
+    };
+
+    assert.equal(await lead("@coterie/client"), "led");
+    await assert.rejects(
+      lead(await bundle("early.mjs", "--format=esm", "--line-limit=120")),
+      /cannot load node:.* needs Node.js 20.16/,
+    );
+  },
+);
+
 testWithSidecar("errors are recognized across two copies of the package", async (client) => {
   const { default: copy } = (await import(await bundle("sdk.cjs"))) as { default: typeof sdk };
   class OwnError extends copy.PermanentError {}
