@@ -128,10 +128,16 @@ export class Client implements AsyncDisposable {
   /**
    * Ends the client's memberships, locks and streams. Running and later calls fail with `closed`.
    *
-   * It first aborts the work of each `lead` and `ownShards`, and waits for that for up to `timeoutMs`.
+   * It first aborts the work of each `lead` and `ownShards`, and stops the workers. It waits up to `timeoutMs` for that
+   * work, for running handlers, and for each lock that is held in `lock.run` or with `await using`.
    */
   close(): Promise<void> {
     return this.#connection.close();
+  }
+
+  /** @internal For a fixture that is about to stop, where no successor can start beside a holder. */
+  closeWithSidecar(): Promise<void> {
+    return this.#connection.close({ waitsForHolders: false });
   }
 
   [Symbol.asyncDispose](): Promise<void> {

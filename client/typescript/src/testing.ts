@@ -84,7 +84,7 @@ export class Sidecar implements AsyncDisposable {
 
   /** Kills the sidecar. Its data is gone. */
   async stop(): Promise<void> {
-    await Promise.all(this.#clients.splice(0).map((client) => client.close()));
+    await Promise.all(this.#clients.splice(0).map((client) => client.closeWithSidecar()));
     this.#process.kill("SIGKILL");
     await this.#awake(this.#exit);
   }

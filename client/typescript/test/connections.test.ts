@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import http2 from "node:http2";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { Client } from "@coterie/client";
-import { blockWhile, PATIENCE_MS, testWithSidecar } from "./support";
+import { blockWhile, PATIENCE_MS, testWithSidecar, until } from "./support";
 
-// This can fail only with nghttp2 1.67 and 1.68. The next test cuts the connection on every version.
+// This can fail only with nghttp2 1.67 and 1.68. The next tests imitate their fault on every version.
 testWithSidecar(
   "closing watches with unread events costs no lock, and another watch no event",
   async (client, sidecar) => {
@@ -28,7 +29,30 @@ testWithSidecar(
   },
 );
 
-testWithSidecar("a lock outlasts the connections of watches and consumers", async (_, sidecar) => {
+testWithSidecar(
+  "a watch resumes when nghttp2 silently ends its connection after another watch closes",
+  async (client) => {
+    const map = client.map("map");
+    await using guard = await client.lock("lock").acquire();
+    const connects = mock.method(http2, "connect").mock;
+    const [kept, closed] = [map.watch(), map.watch()];
+    await Promise.all([kept.next(), closed.next()]);
+    const session = connects.calls[0]?.result ?? assert.fail("the watches share the connection of the lock");
+    connects.restore();
+
+    // Frames stay in the queue. The pings count as answered, so that the keep-alive does not end the connection.
+    Object.defineProperty(session, "state", { value: { outboundQueueSize: 1 } });
+    mock.method(session, "ping", (answer: (error: null) => void) => answer(null));
+    await closed.close();
+    await until(() => session.destroyed, true);
+
+    const revision = await map.put("key", "");
+    await until(async () => (await kept.next()).value?.revision, revision);
+    assert(guard.isHeld());
+  },
+);
+
+testWithSidecar("a lock outlasts the connections of watches, consumers and receivers", async (_, sidecar) => {
   const sockets: Socket[] = [];
   await using proxy = createServer((socket) => {
     const upstream = connect(Number(new URL(sidecar.endpoint).port), "127.0.0.1");
@@ -57,10 +81,34 @@ testWithSidecar("a lock outlasts the connections of watches and consumers", asyn
     await items.next();
     assert(guard.isHeld());
   }
+
+  await using member = await group.join();
+  await using receiver = group.messages("chat").receive(member.id);
+  const opened = sockets.length;
+  void receiver.next();
+  await until(() => sockets.length, opened + 1);
+  sockets.at(-1)?.destroy();
+  await until(() => sockets.length, opened + 2);
+  assert(guard.isHeld());
 });
 
 test("a timed acquire without a sidecar ends with its wait, not with the client's timeout", async () => {
   await using client = new Client(`unix:${join(__dirname, "missing.sock")}`, { timeoutMs: PATIENCE_MS });
   const signal = AbortSignal.timeout(PATIENCE_MS / 2);
   await assert.rejects(client.lock("lock").acquire({ waitMs: 100, signal }), { code: "unreachable" });
+});
+
+testWithSidecar("a call does not overtake a watch that is still connecting", async (client) => {
+  const map = client.map("map");
+  await map.create();
+  await using watch = map.watch();
+  const first = watch.next();
+
+  // A write that is not held back is sent in the tick before this abort.
+  const stop = new AbortController();
+  const writing = map.put("key", "", { signal: stop.signal });
+  process.nextTick(() => stop.abort());
+  await assert.rejects(writing, { name: "AbortError" });
+  await first;
+  assert.equal(await map.get("key"), undefined);
 });

@@ -93,6 +93,7 @@ async function validGrant(
     if (grant.deadline.remainingMs() <= (response.ttlMs * 2) / 3) grant.deadline = await renew(grant, signal);
     if (!call.isOpen || grant.deadline.isPast())
       throw new CoterieError("token_unknown", "the lock was lost as it was granted");
+    if (!connection.admitsHolders) throw connection.closing.reason;
     return grant;
   } catch (error) {
     void abandon(connection, grant.holder);

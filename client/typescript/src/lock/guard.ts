@@ -56,8 +56,16 @@ export class Guard implements AsyncDisposable {
   }
 
   /** Works like {@link release}, unless you have called that. */
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#release?.catch(ignore) ?? this.release();
+  get [Symbol.asyncDispose](): () => Promise<void> {
+    // `await using` reads this property where its block begins.
+    this.enterBlock();
+    return () => this.#release?.catch(ignore) ?? this.release();
+  }
+
+  /** @internal Makes a close wait for the release. It waits for no other guard, because only the close may end that. */
+  enterBlock(): void {
+    const ended = new Promise<void>((resolve) => onAbort(this.signal, resolve));
+    void this.#grant.connection.keepOpenForHolder(ended.then(() => this.#release).catch(ignore));
   }
 
   async #releaseOnce(): Promise<void> {

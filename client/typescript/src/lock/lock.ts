@@ -47,6 +47,7 @@ export class Lock extends LockHandle {
   async run<T>(work: (guard: LockGuard) => T | Promise<T>, options: AcquireOptions = {}): Promise<T> {
     checkFunction("work", work);
     const guard = await this.acquire(options);
+    guard.enterBlock();
     try {
       const result = await work(guard);
       await guard.release();

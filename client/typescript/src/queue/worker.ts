@@ -1,6 +1,7 @@
 import { CALL, type CallOptions, checkConfirmTimeout, checkNumber, checkOptions } from "../arguments";
 import { CoterieError } from "../errors";
-import { onAbort } from "../signals";
+import { onAbort, outlasts } from "../signals";
+import type { Connection } from "../transport/connection";
 import { type AnyHandler, WorkerConsumer } from "./consumer";
 import { type Handler, type HandlerOptions, QueueHandler } from "./handler";
 import type { Queue } from "./queue";
@@ -26,7 +27,7 @@ export class Worker implements AsyncDisposable {
   readonly #handlers = new Map<string, AnyHandler>();
   readonly #stopping = new AbortController();
   #running: Promise<unknown> | undefined;
-  #failure: { error: unknown } | undefined;
+  #failure: { error: unknown; connection: Connection } | undefined;
 
   /** @internal */
   constructor(queue: (name: string) => Queue, options: WorkerOptions) {
@@ -75,7 +76,12 @@ export class Worker implements AsyncDisposable {
       handlers.map((handler) => handler.queue.connection.untraced(() => this.#consume(handler))),
     );
     await this.#running;
-    if (this.#failure) throw this.#failure.error;
+    if (!this.#failure) return;
+
+    // An unhandled rejection ends the process, which must not cut the close short.
+    const { error, connection } = this.#failure;
+    if (connection.closing.aborted) await outlasts(Infinity, connection.closed);
+    throw error;
   }
 
   /**
@@ -91,11 +97,17 @@ export class Worker implements AsyncDisposable {
     return this.stop();
   }
 
-  #consume(handler: AnyHandler): Promise<void> {
+  async #consume(handler: AnyHandler): Promise<void> {
+    const { connection } = handler.queue;
     const stopping = this.#stopping;
-    return new WorkerConsumer(handler, this.#confirmTimeoutMs).run(stopping.signal, this.#graceMs, (error) => {
-      if (!stopping.signal.aborted) this.#failure = { error };
+    const fail = (error: unknown): void => {
+      if (!stopping.signal.aborted) this.#failure = { error, connection };
       stopping.abort();
-    });
+    };
+
+    const unsubscribe = onAbort(connection.closing, () => fail(connection.closing.reason));
+    const consumer = new WorkerConsumer(handler, this.#confirmTimeoutMs);
+    await connection.keepOpenForHolder(consumer.run(stopping.signal, this.#graceMs, fail));
+    unsubscribe();
   }
 }

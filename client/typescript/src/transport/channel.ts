@@ -39,9 +39,9 @@ export function parseEndpoint(given: unknown): Target {
 
 /**
  * Each purpose has its own connection. nghttp2 1.67 and 1.68 end a connection after 1,000 frames for cancelled streams,
- * which closing watches or consumers with unread items can cause. Locks and memberships must not end with that.
+ * which closing streams with unread items can cause. Locks and memberships must not end with that.
  */
-export type Purpose = "calls" | "consumers" | "watches";
+export type Purpose = "calls" | "consumers" | "receivers" | "watches";
 
 export interface ChannelCall {
   /** Called once the sidecar has answered, so a call that fails earlier has certainly not been applied. */
@@ -112,6 +112,17 @@ export class Channel {
     if (this.#socket.destroyed) return;
     if (this.#busy.size > 0) this.#socket.ref();
     else this.#socket.unref();
+  }
+
+  /** Calls back once the sidecar has read the first calls of this new connection, or after the time of a transit. */
+  afterFirstCalls(callback: () => void): void {
+    const finish = (): void => {
+      timer.close();
+      callback();
+      callback = ignore;
+    };
+    const timer = startTimer(finish, IN_TRANSIT_MS);
+    this.#session.once("close", finish).once("remoteSettings", () => this.isUsable && this.#session.ping(finish));
   }
 
   cancel(stream: ClientHttp2Stream): void {

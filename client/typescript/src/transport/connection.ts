@@ -3,7 +3,7 @@ import type { CallOptions, WriteOptions } from "../arguments";
 import { CoterieError, hasCode, isTransient } from "../errors";
 import { Groups, Locks, Maps, Messages, Tasks } from "../generated/methods";
 import { CALL_BACKOFF, STREAM_BACKOFF } from "../retry";
-import { now } from "../runtime";
+import { nextTick, now } from "../runtime";
 import { settledWithin, sleep } from "../signals";
 import { RunSet } from "../supervisor";
 import type { Logger, Tracer } from "../telemetry";
@@ -67,6 +67,7 @@ const PURPOSES = new Map<string, Purpose>([
   [Groups.WatchShards.name, "watches"],
   [Maps.Watch.name, "watches"],
   [Tasks.Consume.name, "consumers"],
+  [Messages.Receive.name, "receivers"],
 ]);
 
 /** The failed attempts of one call. */
@@ -94,7 +95,11 @@ export class Connection {
   readonly #lanes: Record<Lane, OperationStream[]> = { calls: [], settlements: [], upkeep: [], waits: [] };
   readonly #channels = new Set<Channel>();
   readonly #leaderWork = new RunSet();
+  readonly #holders = new RunSet();
   readonly #credentials: OutgoingHttpHeaders;
+  #admitsHolders = true;
+  /** Calls wait for this, so that they do not overtake a watch, a consumer or a receiver that is still connecting. */
+  #connecting: Promise<void> | undefined;
 
   constructor(
     readonly target: Target,
@@ -126,14 +131,35 @@ export class Connection {
     return this.#leaderWork.track(work);
   }
 
-  async close(): Promise<void> {
+  /** Delays a graceful close for the block of a lock or for a worker. A close does not abort these first. */
+  keepOpenForHolder<T>(work: Promise<T>): Promise<T> {
+    return this.#holders.track(work);
+  }
+
+  /** Is false once a close would not wait for a new holder. */
+  get admitsHolders(): boolean {
+    return this.#admitsHolders;
+  }
+
+  async close({ waitsForHolders = true } = {}): Promise<void> {
     const error = new CoterieError("closed", "this client was closed");
     this.#closing.abort(error);
-    if (this.#leaderWork.size > 0 && !this.closed.aborted)
-      await settledWithin(this.timeoutMs, this.#leaderWork.settled());
+    const running = [...this.#leaderWork, ...(waitsForHolders ? this.#holders : [])];
+    if (running.length > 0) await settledWithin(this.timeoutMs, this.#drain(running, waitsForHolders), this.closed);
 
     this.#closed.abort(error);
     for (const channel of this.#channels) channel.close(error);
+  }
+
+  /** The running work may need further locks. After that work, only those holders finish that are already inside. */
+  async #drain(running: Promise<unknown>[], waitsForHolders: boolean): Promise<void> {
+    await Promise.allSettled(running);
+    this.#admitsHolders = false;
+    if (!waitsForHolders) return;
+
+    // A grant that was just admitted takes a few microtasks to reach its block.
+    await new Promise<void>(nextTick);
+    await this.#holders.settled();
   }
 
   warn(message: string): void {
@@ -262,6 +288,13 @@ export class Connection {
       () => new Channel(this.target, purpose, () => this.#channels.delete(channel)),
     );
     this.#channels.add(channel);
+    if (purpose === "calls") return channel;
+
+    const opened = new Promise<void>((resolve) => channel.afterFirstCalls(resolve));
+    const connecting = Promise.all([this.#connecting, opened]).then(() => {
+      if (this.#connecting === connecting) this.#connecting = undefined;
+    });
+    this.#connecting = connecting;
     return channel;
   }
 
@@ -269,6 +302,7 @@ export class Connection {
     let retries: Retries | undefined;
     let isUnary = false;
     try {
+      if (this.#connecting) await this.#connecting;
       for (;;) {
         try {
           return await this.#attempt(request, isUnary);
