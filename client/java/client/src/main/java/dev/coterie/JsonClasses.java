@@ -18,6 +18,7 @@ import java.lang.reflect.Type;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.Collection;
+import java.util.Date;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -47,11 +48,11 @@ final class JsonClasses implements TypeAdapterFactory {
       return locale(gson.getDelegateAdapter(this, TypeToken.get(Locale.class)));
     } else if (OPTIONALS.contains(raw)) {
       return optional(gson, type.getType());
-    } else if (raw.isEnum()) {
-      return knownConstant(gson.getDelegateAdapter(this, type), raw);
+    } else if (Map.class.isAssignableFrom(raw)) {
+      return map(gson, gson.getDelegateAdapter(this, type));
     } else if (raw.isRecord()) {
       return withEmptyOptionals(gson, type);
-    } else if (isLocal(raw) && !Map.class.isAssignableFrom(raw) && !Collection.class.isAssignableFrom(raw)) {
+    } else if (isLocal(raw) && !Collection.class.isAssignableFrom(raw)) {
       return JsonForm.of((output, value) -> gson.toJson(anonymous(gson, value), output), input -> {
         throw unreadable(raw);
       });
@@ -67,7 +68,7 @@ final class JsonClasses implements TypeAdapterFactory {
 
   static IOException unreadable(Class<?> type) {
     return new IOException(type.getName() + " is an anonymous or local class, which cannot be read from JSON; "
-        + "use a record or a static class");
+        + "use a record or a static class, or make the field transient");
   }
 
   /** Writes an anonymous class as its superclass, plus its own fields. */
@@ -125,14 +126,38 @@ final class JsonClasses implements TypeAdapterFactory {
     });
   }
 
-  private static <T> TypeAdapter<T> knownConstant(TypeAdapter<T> plain, Class<?> type) {
-    return JsonForm.of(plain::write, input -> {
-      T constant = plain.read(input);
-      if (constant == null) {
-        throw new IOException(input.getPreviousPath() + ": must be one of " + Arrays.toString(type.getEnumConstants()));
+  /** Plain Gson writes a key's {@code toString}. It also reads a list of pairs. */
+  private static <T> TypeAdapter<T> map(Gson gson, TypeAdapter<T> plain) {
+    return JsonForm.of((output, value) -> {
+      Map<?, ?> map = (Map<?, ?>) value;
+      for (Object key : map.keySet()) {
+        if (lacksText(key)) {
+          gson.toJson(withJsonKeys(gson, map), output);
+          return;
+        }
       }
-      return constant;
-    });
+      plain.write(output, value);
+    }, plain::read);
+  }
+
+  /** A class's own {@code toString} counts as its text, because readers may rely on it. */
+  private static boolean lacksText(Object key) {
+    if (key == null || key instanceof String || key instanceof Number || key instanceof Enum) {
+      return false;
+    }
+    Class<?> type = key.getClass();
+    String generatedPrefix = type.isRecord() ? type.getSimpleName() + "[" : type.getName() + "@";
+    return type == Date.class || type.getName().equals("java.sql.Timestamp") || key instanceof Collection
+        || key.toString().startsWith(generatedPrefix);
+  }
+
+  private static JsonElement withJsonKeys(Gson gson, Map<?, ?> map) {
+    if (map.keySet().stream().allMatch(Date.class::isInstance)) {
+      var fields = new JsonObject();
+      map.forEach((key, value) -> fields.add(gson.toJsonTree(key).getAsString(), gson.toJsonTree(value)));
+      return fields;
+    }
+    return gson.toJsonTree(map.entrySet().stream().map(pair -> Arrays.asList(pair.getKey(), pair.getValue())).toList());
   }
 
   private static TypeAdapter<?> optional(Gson gson, Type type) {

@@ -13,11 +13,11 @@ import java.lang.reflect.Type;
  * SDKs use plain Gson for all but java.time, so a form changes only to one that plain Gson reads.
  */
 record JsonCodec<T>(Type type) implements Codec<T> {
-  private static final Gson GSON = new GsonBuilder()
+  static final Gson PLAIN = new GsonBuilder()
       .setStrictness(Strictness.STRICT).serializeNulls().disableHtmlEscaping()
       .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
-      // Otherwise a key is its toString(), which cannot be read for a Date or a record.
-      .enableComplexMapKeySerialization()
+      .create();
+  private static final Gson GSON = PLAIN.newBuilder()
       // Gson asks the last factory first.
       .registerTypeAdapterFactory(new JsonClasses())
       .registerTypeAdapterFactory(new JsonTimes())
@@ -36,9 +36,10 @@ record JsonCodec<T>(Type type) implements Codec<T> {
   @Override
   public T decode(byte[] bytes) throws IOException {
     // Gson reads such a class as null before it asks a factory.
-    Type element = type instanceof ParameterizedType list ? list.getActualTypeArguments()[0] : type;
-    if (element instanceof Class<?> raw && JsonClasses.isLocal(raw)) {
-      throw JsonClasses.unreadable(raw);
+    for (Type part : type instanceof ParameterizedType generic ? generic.getActualTypeArguments() : new Type[] {type}) {
+      if (part instanceof Class<?> raw && JsonClasses.isLocal(raw)) {
+        throw JsonClasses.unreadable(raw);
+      }
     }
     return type == Void.class ? null : GSON.fromJson(Values.TEXT.decode(bytes), type);
   }

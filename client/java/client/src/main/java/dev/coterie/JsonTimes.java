@@ -38,20 +38,19 @@ import java.util.regex.Pattern;
 
 /** The JSON forms of dates and times. It knows java.sql only by name, because an application may lack that module. */
 final class JsonTimes implements TypeAdapterFactory {
-  /** The formatters always write seconds, which Go demands and {@code toString} omits. */
   private static final Map<Class<?>, TypeAdapter<?>> FORMS = Map.ofEntries(
       entry(Duration.class, text(JsonTimes::formatDuration, JsonTimes::parseDuration)),
       entry(Instant.class, text(Instant::parse)),
       entry(LocalDate.class, text(LocalDate::parse)),
-      entry(LocalDateTime.class, text(DateTimeFormatter.ISO_LOCAL_DATE_TIME::format, LocalDateTime::parse)),
-      entry(LocalTime.class, text(DateTimeFormatter.ISO_LOCAL_TIME::format, LocalTime::parse)),
+      entry(LocalDateTime.class, text(LocalDateTime::parse)),
+      entry(LocalTime.class, text(JsonTimes::withSeconds, LocalTime::parse)),
       entry(MonthDay.class, text(MonthDay::parse)),
-      entry(OffsetDateTime.class, text(DateTimeFormatter.ISO_OFFSET_DATE_TIME::format, OffsetDateTime::parse)),
-      entry(OffsetTime.class, text(DateTimeFormatter.ISO_OFFSET_TIME::format, OffsetTime::parse)),
+      entry(OffsetDateTime.class, text(JsonTimes::withSeconds, OffsetDateTime::parse)),
+      entry(OffsetTime.class, text(JsonTimes::withSeconds, OffsetTime::parse)),
       entry(Period.class, text(Period::parse)),
       entry(Year.class, text(year -> Year.of(Integer.parseInt(year)))),
       entry(YearMonth.class, text(DateTimeFormatter.ofPattern("uuuu-MM")::format, YearMonth::parse)),
-      entry(ZonedDateTime.class, text(DateTimeFormatter.ISO_ZONED_DATE_TIME::format, ZonedDateTime::parse)),
+      entry(ZonedDateTime.class, text(JsonTimes::withSeconds, ZonedDateTime::parse)),
       entry(ZoneOffset.class, text(ZoneOffset::of)));
 
   private static final Pattern INSTANT = Pattern.compile("[-+\\d]+T\\d+:\\d+:[\\d.]+(Z|[-+]\\d+:\\d+)");
@@ -83,6 +82,13 @@ final class JsonTimes implements TypeAdapterFactory {
       case "java.sql.Date", "java.sql.Time" -> dayOrTime(gson, type);
       default -> null;
     };
+  }
+
+  /** RFC 3339 demands seconds, which {@code toString} omits at a full minute. */
+  private static String withSeconds(Object time) {
+    String text = time.toString();
+    int minutesEnd = text.indexOf(':') + ":mm".length();
+    return text.startsWith(":", minutesEnd) ? text : new StringBuilder(text).insert(minutesEnd, ":00").toString();
   }
 
   /** Other languages read only a sign in front. */

@@ -1,13 +1,18 @@
 package dev.coterie;
 
+import com.google.protobuf.ByteString;
 import dev.coterie.internal.Wire;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /** Collects up to 128 conditions and 128 changes of one map. It is not safe for concurrent use. */
 public final class Transaction<V> {
   final Wire.TransactRequest.Builder request;
   private final DistributedMap<V> map;
+  /** The other bytes that satisfy a condition, by its index. */
+  private final Map<Integer, ByteString> releasedForms = new HashMap<>();
 
   /** The revision of all changes, and the result of each in their order. */
   public record Result(long revision, List<ChangeResult> changes) {}
@@ -39,7 +44,11 @@ public final class Transaction<V> {
 
   /** Requires that the entry has the bytes of this value. */
   public Transaction<V> ifValue(String key, V value) {
-    return require(key, Wire.EntryCondition.newBuilder().setIfValue(Values.encode("value", map.codec, value)));
+    int index = request.getConditionsCount();
+    ByteString bytes = Values.encode("value", map.codec, value);
+    require(key, Wire.EntryCondition.newBuilder().setIfValue(bytes));
+    ReleasedJson.otherForm(map.codec, value, bytes).ifPresent(form -> releasedForms.put(index, form));
+    return this;
   }
 
   /** Sets a permanent entry. */
@@ -72,8 +81,33 @@ public final class Transaction<V> {
 
   /** Applies all changes at one revision. If a condition does not hold, it fails with {@code revision_mismatch}. */
   public CompletableFuture<Result> commit() {
-    return map.caller.request(Route.TRANSACT, request.build().toBuilder(), done -> new Result(done.getRevision(),
+    var copy = request.build().toBuilder();
+    var forms = Map.copyOf(releasedForms);
+    return map.caller.run(Route.TRANSACT, scope -> send(scope, copy, forms), done -> new Result(done.getRevision(),
         done.getResultsList().stream().map(one -> new ChangeResult(one.getPreviousRevision(), one.getSum())).toList()));
+  }
+
+  /** After a mismatch, it tries once more if an entry has the released form of its required value. */
+  private CompletableFuture<Wire.TransactResponse> send(
+      Scope scope, Wire.TransactRequest.Builder sent, Map<Integer, ByteString> forms) {
+    var first = map.caller.call(scope, Route.TRANSACT, sent);
+    return forms.isEmpty() ? first : Futures.recover(first, "revision_mismatch", () -> {
+      var reads = forms.entrySet().stream()
+          .map(form -> adoptIfStored(scope, sent.getConditionsBuilder(form.getKey()), form.getValue())).toList();
+      return CompletableFuture.allOf(reads.toArray(CompletableFuture[]::new)).thenCompose(ignored ->
+          reads.stream().anyMatch(CompletableFuture::join) ? map.caller.call(scope, Route.TRANSACT, sent) : first);
+    });
+  }
+
+  private CompletableFuture<Boolean> adoptIfStored(
+      Scope scope, Wire.EntryCondition.Builder condition, ByteString form) {
+    return map.caller.call(scope, Route.GET, map.getRequest(condition.getKey())).thenApply(found -> {
+      boolean isStored = found.getEntry().getValue().equals(form);
+      if (isStored) {
+        condition.setIfValue(form);
+      }
+      return isStored;
+    });
   }
 
   private Transaction<V> require(String key, Wire.EntryCondition.Builder condition) {

@@ -2,16 +2,20 @@ package dev.coterie;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.nio.file.Path;
 import java.sql.Time;
 import java.sql.Timestamp;
 import java.time.DayOfWeek;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.LocalDateTime;
 import java.time.MonthDay;
+import java.time.OffsetDateTime;
 import java.time.OffsetTime;
 import java.time.Period;
 import java.time.Year;
@@ -68,6 +72,22 @@ class JsonCodecTest {
   }
 
   @Test
+  void what_worked_in_a_release_keeps_its_form() throws IOException {
+    record Sku(int number) {
+      @Override
+      public String toString() {
+        return "sku-" + number;
+      }
+    }
+
+    assertEquals("{\"sku-7\":1}", write(Map.of(new Sku(7), 1)));
+    assertEquals("{\"a\":1}", write(Map.of(Path.of("a"), 1)));
+    assertEquals("\"2026-05-01T10:30\"", write(LocalDateTime.parse("2026-05-01T10:30")));
+    assertEquals("\"2026-05-01T10:30:00.120Z\"", write(OffsetDateTime.parse("2026-05-01T10:30:00.120Z")));
+    assertNull(read(DayOfWeek.class, "\"PAYDAY\""));
+  }
+
+  @Test
   void the_forms_of_other_writers_are_read() throws IOException {
     Date local = new GregorianCalendar(2023, Calendar.NOVEMBER, 14, 22, 13, 20).getTime();
     assertEquals(local, read(Date.class, "\"Nov 14, 2023, 10:13:20 PM\""));
@@ -100,7 +120,6 @@ class JsonCodecTest {
     }
     assertFails("use a record", () -> read(Local.class, "{}"));
     assertFails("use a record", () -> Codec.jsonList(Local.class).decode("[{}]".getBytes(UTF_8)));
-    assertFails("$[0]: must be one of [MONDAY", () -> read(DayOfWeek[].class, "[\"PAYDAY\"]"));
   }
 
   private static void assertFails(String reason, Executable call) {

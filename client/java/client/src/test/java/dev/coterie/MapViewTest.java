@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.time.Duration;
+import java.time.LocalTime;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -34,6 +36,23 @@ class MapViewTest extends SidecarFixture {
 
     assertEquals("abc", merged);
     assertEquals("abc", rival.get("key"));
+  }
+
+  @Test
+  void a_condition_matches_a_value_in_the_form_of_a_released_sdk() throws Exception {
+    record Slot(LocalTime at, Duration shift, byte[] tag) {}
+
+    DistributedMap<Slot> slots = client.getMap(name, Codec.json(Slot.class));
+    map.put("old", "{\"at\":\"10:30\",\"shift\":\"PT-1H\",\"tag\":[-1]}");
+    Slot slot = slots.asMap().get("old");
+    slots.put("new", slot).get();
+
+    var other = new Slot(LocalTime.NOON, slot.shift(), slot.tag());
+    assertFails("revision_mismatch", slots.transaction().ifValue("old", other).delete("old").commit());
+    assertFails("revision_mismatch", slots.transaction().ifValue("none", slot).delete("old").commit());
+
+    slots.transaction().ifValue("new", slot).ifValue("old", slot).delete("old").commit().get();
+    assertFalse(map.containsKey("old"));
   }
 
   @Test
