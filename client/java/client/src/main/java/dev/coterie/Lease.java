@@ -55,8 +55,9 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
     if (loss != null) {
       return CompletableFuture.failedFuture(loss);
     }
-    return caller.run(Route.RELEASE_LOCK,
-        scope -> loss == null ? end(new Scope(scope.traceparent)) : CompletableFuture.failedFuture(loss));
+    return caller.run(Route.RELEASE_LOCK, scope -> loss == null
+        ? end(new Scope(scope.traceparent)).whenComplete((ignored, error) -> caller.supervisor.forget(this))
+        : CompletableFuture.failedFuture(loss));
   }
 
   /** Calls {@link #release()}, waits for it, and throws its error. */
@@ -66,7 +67,7 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
   }
 
   /** Validity counts from the request, so little of it is left after a long wait. Then the lease is renewed first. */
-  final CompletableFuture<Void> start(OperationStream carrier, Deadline sent) {
+  final CompletableFuture<Void> start(OperationStream carrier, Deadline sent, Thread holder) {
     stream = carrier;
     stream.leases.add(this);
     validity = sent.plus(grant.getTtlMs());
@@ -76,6 +77,10 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
       if (error != null) {
         lose("the grant was not confirmed: " + Errors.unwrap(error).getMessage());
         throw loss;
+      }
+      if (!caller.supervisor.admit(this, holder)) {
+        giveBack();
+        throw Errors.closed();
       }
       isGranted = true;
       keepRenewed(LossLog.NO_RESPONSE);
@@ -96,6 +101,7 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
 
   /** If the release fails, the lease expires. */
   final void giveBack() {
+    caller.supervisor.forget(this);
     end(new Scope());
   }
 

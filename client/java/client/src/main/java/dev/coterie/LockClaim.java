@@ -14,10 +14,11 @@ record LockClaim<L extends Lease>(
 
   CompletableFuture<L> acquire() {
     Caller caller = lock.caller;
+    Thread holder = Thread.currentThread();
     Predicate<Throwable> retries = error -> isRequestGone(error) || Errors.hasCode(error, "lock_held");
     long waitMs = Arguments.DURATION_MAX.toMillis();
     return caller.grant(Route.ACQUIRE, lock.name(), scope -> caller.loop.repeat(scope, retries,
-        () -> lock.overflow.send(scope, Deadline.now().plus(waitMs), () -> request(scope, waitMs, 0, null))),
+        () -> lock.overflow.send(scope, Deadline.now().plus(waitMs), () -> request(scope, holder, waitMs, 0, null))),
         Lease::giveBack);
   }
 
@@ -29,6 +30,7 @@ record LockClaim<L extends Lease>(
   /** With {@code awaitsSidecar}, a missing sidecar has the client's timeout to return, as in any call. */
   CompletableFuture<Optional<L>> tryAcquire(long waitMs, boolean awaitsSidecar) {
     Caller caller = lock.caller;
+    Thread holder = Thread.currentThread();
     return caller.grant(Route.ACQUIRE, lock.name(), scope -> {
       // A deadline rounds down, and a wait must not end early.
       Deadline waitEnd = Deadline.now().plus(waitMs == 0 ? 0 : waitMs + 1);
@@ -36,7 +38,7 @@ record LockClaim<L extends Lease>(
       Predicate<Throwable> retries =
           error -> isRequestGone(error) ? !callEnd.isPast() : Errors.hasCode(error, "lock_held") && !waitEnd.isPast();
 
-      Supplier<CompletableFuture<L>> attempt = () -> request(scope, Math.min(waitMs, waitEnd.remainingMs()),
+      Supplier<CompletableFuture<L>> attempt = () -> request(scope, holder, Math.min(waitMs, waitEnd.remainingMs()),
           Math.max(1, callEnd.remainingMs()), awaitsSidecar ? null : waitEnd);
       return Futures.emptyOn(
           "lock_held", caller.loop.repeat(scope, retries, () -> lock.overflow.send(scope, waitEnd, attempt)));
@@ -48,7 +50,7 @@ record LockClaim<L extends Lease>(
     return Errors.hasCode(error, "token_unknown", "session_unknown", "expired");
   }
 
-  private CompletableFuture<L> request(Scope scope, long waitMs, long timeoutMs, Deadline connectBy) {
+  private CompletableFuture<L> request(Scope scope, Thread holder, long waitMs, long timeoutMs, Deadline connectBy) {
     var request = Wire.AcquireRequest.newBuilder().setLock(lock.name()).setPartitionGroup(lock.partitionGroup)
         .setPermits(permits).setOf(of).setWaitMs(waitMs).setTtlMs(Lease.TTL_MS).setEndsWithStream(true);
     var call = new Call<>(lock.caller.transport, scope, Route.ACQUIRE, request.build());
@@ -62,7 +64,7 @@ record LockClaim<L extends Lease>(
         lease.giveBack();
         throw Errors.unsupported("shares of a lock (semaphores and read locks)");
       }
-      return lease.start(call.stream, sent).thenApply(ignored -> lease);
+      return lease.start(call.stream, sent, holder).thenApply(ignored -> lease);
     });
   }
 }

@@ -79,6 +79,8 @@ final class QueueWorker<T, R> extends ConsumerStream {
   void onMessage(Wire.ConsumeResponse response) {
     if (isStopping) {
       drain(); // A sidecar that has restarted has forgotten the drain.
+    } else if (caller.supervisor.isClosing()) {
+      stop(caller.timeoutMs); // No handler would run, so the task goes back without using an attempt.
     } else if (response.hasTask()) {
       waiting.add(response.getTask());
       startWaiting();

@@ -1,13 +1,16 @@
 package dev.coterie;
 
+import java.util.HashMap;
 import java.util.HashSet;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 
 /**
- * Runs the application's function for a lead, a shard, a shard's message or a task. It belongs to the I/O thread.
+ * Runs the application's function for a lead, a shard, a shard's message or a task. A close waits for those runs, and
+ * for the holders of leases. It belongs to the I/O thread.
  *
  * <pre>
  * running ── cancel ──▶ interrupted ── 1 s ──▶ overdue
@@ -17,11 +20,15 @@ import java.util.concurrent.Executor;
 final class Supervisor {
   /** Cancelled work that takes longer keeps this process from new work of its kind. */
   private static final long OVERDUE_MS = 1_000;
+  /** A close polls for the holders, because a thread does not announce its end. */
+  private static final long HOLDERS_TICK_MS = 10;
 
   private final IoLoop loop;
   /** Creates threads away from the I/O thread. Thousands at once would delay its confirmations. */
   private final Executor launcher;
   private final Set<Run<?>> running = new HashSet<>();
+  /** The thread that has asked for each lease. */
+  private final Map<Lease, Thread> holders = new HashMap<>();
   private boolean isClosing;
 
   Supervisor(IoLoop loop) {
@@ -55,7 +62,24 @@ final class Supervisor {
     return run;
   }
 
-  /** Cancels all runs, gives them time to return before a successor can start, and disconnects. It blocks. */
+  /** Returns whether a thread may take a grant. During a close, only work that has begun may. */
+  boolean admit(Lease lease, Thread holder) {
+    if (isClosing && !holders.containsValue(holder) && running.stream().noneMatch(run -> run.isOn(holder))) {
+      return false;
+    }
+    holders.put(lease, holder);
+    return true;
+  }
+
+  boolean isClosing() {
+    return isClosing;
+  }
+
+  void forget(Lease lease) {
+    holders.remove(lease);
+  }
+
+  /** Cancels all runs, gives them and the holders time before a successor can start, and disconnects. It blocks. */
   void close(long patienceMs, Runnable disconnect) {
     Thread caller = Thread.currentThread();
     var disconnected = new CompletableFuture<Void>();
@@ -64,7 +88,10 @@ final class Supervisor {
       var others = running.stream().filter(run -> !run.isOn(caller)).toList();
       others.forEach(run -> run.cancel(Errors.closed()));
 
-      var returned = CompletableFuture.allOf(others.stream().map(run -> run.result).toArray(CompletableFuture[]::new));
+      // A program may hold a lock until it exits, so a long timeout does not lengthen this wait.
+      Deadline graceEnd = Deadline.now().plus(Lease.TTL_MS);
+      var returned = CompletableFuture.allOf(others.stream().map(run -> run.result).toArray(CompletableFuture[]::new))
+          .exceptionally(error -> null).thenCompose(ignored -> awaitHolders(caller, graceEnd));
       CompletableFuture.anyOf(returned, loop.delay(new Scope(), patienceMs)).whenComplete((ignored, error) -> {
         loop.close(disconnect);
         endLoopIfIdle();
@@ -74,6 +101,13 @@ final class Supervisor {
     if (isAccepted) {
       disconnected.join();
     }
+  }
+
+  private CompletableFuture<Void> awaitHolders(Thread closer, Deadline graceEnd) {
+    boolean isInUse = holders.values().stream().anyMatch(holder -> holder != closer && holder.isAlive());
+    return isInUse && !graceEnd.isPast()
+        ? loop.delay(new Scope(), HOLDERS_TICK_MS).thenCompose(ignored -> awaitHolders(closer, graceEnd))
+        : Futures.done();
   }
 
   private void endLoopIfIdle() {

@@ -24,6 +24,25 @@ class ClientTest extends SidecarFixture {
   }
 
   @Test
+  void a_task_that_arrives_during_a_close_keeps_its_attempts() throws Exception {
+    group.tasks().worker().handle("mail", job -> "closing").start();
+    awaitEquals(1L, () -> queueState("mail").consumers());
+    var work = new StalledWork();
+    group.election().lead(work);
+    work.started.next();
+    var closing = CompletableFuture.runAsync(client::close);
+    work.interrupted.next();
+
+    remote.tasks().producer("mail").enqueue("hello").get();
+    Events<Task<String, String>> tasks = Events.of(remote.tasks().consumer("mail")::onTask);
+
+    assertEquals(1, tasks.next().attemptsUsed());
+    assertFalse(closing.isDone());
+    work.mayReturn.complete(null);
+    closing.get();
+  }
+
+  @Test
   void continuations_that_block_hold_up_no_other_future() throws Exception {
     int count = 20;
     Latch latch = client.getMap(name).latch("start", 1);
@@ -132,7 +151,8 @@ class ClientTest extends SidecarFixture {
   void calls_that_race_with_close_all_end_and_leave_nothing_not_even_a_thread() throws Exception {
     for (int round = 0; round < 30; round++) {
       Coterie closing = connect(sidecar.endpoint());
-      List<CompletableFuture<?>> calls = new ArrayList<>(callsOfEachKind(closing));
+      // The thread that gets the lock ends, so the close waits for no holder.
+      List<CompletableFuture<?>> calls = new ArrayList<>(Background.start(() -> callsOfEachKind(closing)).result());
       if (round % 2 == 0) {
         closing.status().get();
       }

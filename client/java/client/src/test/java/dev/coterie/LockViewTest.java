@@ -52,6 +52,26 @@ class LockViewTest extends SidecarFixture {
   }
 
   @Test
+  void a_close_lets_a_holder_finish_and_no_other_thread_in() throws Exception {
+    lock.lock();
+    var closing = Background.start(() -> {
+      client.close();
+      return null;
+    });
+    awaitEquals(Thread.State.WAITING, closing.thread()::getState);
+
+    Lock nested = client.getLock(name + "-nested").asLock();
+    nested.lock();
+    nested.unlock();
+    assertFails("unreachable", Background.start(client.getLock(name + "-late")::acquire).result());
+    assertFalse(rival.tryLock());
+
+    lock.unlock();
+    closing.result();
+    assertTrue(rival.tryLock());
+  }
+
+  @Test
   void a_thread_reenters_with_one_token_and_holds_until_its_last_unlock() throws Exception {
     lock.lock();
     long token = lock.guard().token();
