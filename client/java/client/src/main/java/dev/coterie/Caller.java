@@ -1,6 +1,7 @@
 package dev.coterie;
 
 import com.google.protobuf.MessageLite;
+import java.lang.reflect.Type;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -18,9 +19,9 @@ final class Caller {
   final LossLog losses;
   final long timeoutMs;
   private final Tracer tracer;
-  private final Function<Class<?>, Codec<?>> jsonCodecs;
+  private final Function<Type, Codec<?>> jsonCodecs;
 
-  Caller(Transport transport, long timeoutMs, Tracer tracer, Function<Class<?>, Codec<?>> jsonCodecs) {
+  Caller(Transport transport, long timeoutMs, Tracer tracer, Function<Type, Codec<?>> jsonCodecs) {
     this.loop = transport.loop;
     this.transport = transport;
     this.timeoutMs = timeoutMs;
@@ -31,7 +32,7 @@ final class Caller {
   }
 
   @SuppressWarnings("unchecked")
-  <T> Codec<T> json(Class<T> type) {
+  <T> Codec<T> json(Type type) {
     return (Codec<T>) jsonCodecs.apply(Arguments.required("type", type));
   }
 

@@ -1,6 +1,7 @@
 package dev.coterie;
 
 import dev.coterie.internal.Wire;
+import java.lang.reflect.Type;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -76,6 +77,11 @@ public final class Coterie implements AutoCloseable {
     return caller.json(type);
   }
 
+  /** Works as {@link #json(Class)} does, for a generic type such as {@code List<Order>}, which must be {@code T}. */
+  public <T> Codec<T> json(Type type) {
+    return caller.json(type);
+  }
+
   /** Returns the listings of groups, maps, locks and queues. */
   public Catalog catalog() {
     return new Catalog(caller, "");
@@ -88,7 +94,8 @@ public final class Coterie implements AutoCloseable {
 
   /**
    * Ends the client's memberships, locks, subscriptions and calls. It first interrupts the work of leaders, shards and
-   * handlers, and waits for that for up to the client's timeout.
+   * handlers, and waits for that for up to the client's timeout. Within that time, other threads have up to 5 s to
+   * release the locks and permits that they have acquired.
    */
   @Override
   public void close() {
@@ -101,7 +108,7 @@ public final class Coterie implements AutoCloseable {
     private String token = System.getenv().getOrDefault("COTERIE_TOKEN", "").strip();
     private long timeoutMs = 5_000;
     private Tracer tracer;
-    private Function<Class<?>, Codec<?>> jsonCodecs = Codec::json;
+    private Function<Type, Codec<?>> jsonCodecs = JsonCodec::new;
 
     private Builder() {}
 
@@ -131,9 +138,9 @@ public final class Coterie implements AutoCloseable {
 
     /**
      * Replaces {@link Codec#json} wherever a handle names classes, for example with the application's Jackson mapper.
-     * The function returns a codec of the given class. Equal codecs lead to the same handle.
+     * The function returns a codec of the given type. Equal codecs lead to the same handle.
      */
-    public Builder json(Function<Class<?>, Codec<?>> codecs) {
+    public Builder json(Function<Type, Codec<?>> codecs) {
       jsonCodecs = Arguments.required("codecs", codecs);
       return this;
     }

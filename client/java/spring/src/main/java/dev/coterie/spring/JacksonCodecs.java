@@ -2,6 +2,7 @@ package dev.coterie.spring;
 
 import dev.coterie.Codec;
 import java.io.IOException;
+import java.lang.reflect.Type;
 import java.util.function.Function;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.util.ClassUtils;
@@ -16,7 +17,7 @@ final class JacksonCodecs {
   private JacksonCodecs() {}
 
   /** Prefers Jackson 3, as Spring does. */
-  static Function<Class<?>, Codec<?>> of(BeanFactory beans) {
+  static Function<Type, Codec<?>> of(BeanFactory beans) {
     if (hasBean(beans, "tools.jackson.databind.ObjectMapper")) {
       return Jackson3.codecs(beans);
     }
@@ -47,8 +48,8 @@ final class JacksonCodecs {
     }
   }
 
-  private record Jackson2(com.fasterxml.jackson.databind.ObjectMapper mapper, Class<?> type) implements MapperCodec {
-    static Function<Class<?>, Codec<?>> codecs(BeanFactory beans) {
+  private record Jackson2(com.fasterxml.jackson.databind.ObjectMapper mapper, Type type) implements MapperCodec {
+    static Function<Type, Codec<?>> codecs(BeanFactory beans) {
       var mapper = beans.getBean(com.fasterxml.jackson.databind.ObjectMapper.class);
       return type -> new Jackson2(mapper, type);
     }
@@ -60,12 +61,12 @@ final class JacksonCodecs {
 
     @Override
     public Object read(byte[] bytes) throws IOException {
-      return mapper.readValue(bytes, type);
+      return mapper.readValue(bytes, mapper.constructType(type));
     }
   }
 
-  private record Jackson3(tools.jackson.databind.ObjectMapper mapper, Class<?> type) implements MapperCodec {
-    static Function<Class<?>, Codec<?>> codecs(BeanFactory beans) {
+  private record Jackson3(tools.jackson.databind.ObjectMapper mapper, Type type) implements MapperCodec {
+    static Function<Type, Codec<?>> codecs(BeanFactory beans) {
       var mapper = beans.getBean(tools.jackson.databind.ObjectMapper.class);
       return type -> new Jackson3(mapper, type);
     }
@@ -77,7 +78,7 @@ final class JacksonCodecs {
 
     @Override
     public Object read(byte[] bytes) {
-      return mapper.readValue(bytes, type);
+      return mapper.readValue(bytes, mapper.constructType(type));
     }
   }
 }

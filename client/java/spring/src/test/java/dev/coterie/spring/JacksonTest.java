@@ -7,10 +7,14 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import dev.coterie.Codec;
 import dev.coterie.Coterie;
 import dev.coterie.Worker;
+import java.lang.reflect.Type;
+import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.ParameterizedTypeReference;
 
 class JacksonTest extends SpringTestBase {
   private static final String SNAKE_CASE = "spring.jackson.property-naming-strategy=SNAKE_CASE";
@@ -45,6 +49,17 @@ class JacksonTest extends SpringTestBase {
 
     assertSame(client.getMap("orders", client.json(Order.class)), client.getMap("orders", client.json(Order.class)));
     assertNull(client.json(Order.class).decode(new byte[0]));
+  }
+
+  @Test
+  void both_codecs_read_a_generic_type() throws Exception {
+    Type type = new ParameterizedTypeReference<Map<String, List<Order>>>() {}.getType();
+    var orders = Map.of("open", List.of(new Order("a")));
+
+    for (String json : List.of("coterie.json=jackson", "coterie.json=built-in")) {
+      Codec<Map<String, List<Order>>> codec = start(Shop.class, SNAKE_CASE, json).getBean(Coterie.class).json(type);
+      assertEquals(orders, codec.decode(codec.encode(orders)));
+    }
   }
 
   @Test
