@@ -53,17 +53,19 @@ test("JSON keeps the contents of collections", () => {
 });
 
 testWithSidecar(
-  "a handler's result fails its task only if the producer requires it and cannot get it",
+  "a handler's result fails its task only if it is too large, or is required and cannot be encoded",
   async (client) => {
     const [group, map] = [client.group("group"), client.map("map")];
     const circle: unknown[] = [];
     circle.push(circle);
     await group.create();
     await using worker = group.worker().handle("put", () => map.put("key", ""));
+    worker.handle("large", () => "x".repeat(2 ** 20));
     void worker.handle("circle", () => circle).run();
 
     assert.equal(String(await group.queue("put").typed().call(1)), String((await map.get("key"))?.revision));
     assert.equal(await (await group.queue("circle").submit("")).end(), undefined);
+    await assert.rejects((await group.queue("large").submit("")).end(), { code: "task_failed" });
     await assert.rejects(group.queue("circle").typed().call(1), {
       code: "task_failed",
       message: /cannot encode the reply/,

@@ -162,11 +162,14 @@ export class QueueHandler<T, R> {
       await task.reply(reply);
     } catch (error) {
       if (!hasCode(error, "too_large", "invalid_argument")) throw error;
-      await this.#dropReply(task, `the reply was rejected: ${error.message}`);
+      await this.#fail(task, `the reply was rejected: ${error.message}`);
     }
   }
 
-  /** The work is done, so the task fails only if its producer requires a reply. The sidecar then rejects the ack. */
+  /**
+   * An arrow function returns its last value by accident, so the task fails only if its producer requires a reply. The
+   * sidecar then rejects the ack.
+   */
   async #dropReply(task: Task, reason: string): Promise<void> {
     try {
       await task.ack();
