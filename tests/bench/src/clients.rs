@@ -124,7 +124,10 @@ impl Caller {
             }
         }
         all.retain(|caller| caller.route == Route::Members || caller.client.system() == System::Coterie);
-        all.retain(|caller| !caller.is_baseline || matches!(caller.client, Client::Go | Client::Python));
+        all.retain(|caller| {
+            !caller.is_baseline
+                || matches!(caller.client, Client::Go | Client::Python | Client::Java | Client::TypeScript)
+        });
         all
     }
 

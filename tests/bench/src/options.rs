@@ -36,7 +36,7 @@ pub struct Options {
     /// Measures only this operation in the table of clients.
     #[arg(long, value_parser = clients::OPS.map(Op::label))]
     pub operation: Option<String>,
-    /// Another source tree of Coterie. The table of clients also measures its Go and Python SDKs.
+    /// Another source tree of Coterie. The table of clients also measures its SDKs, except Rust's.
     #[arg(long, value_name = "DIRECTORY")]
     pub baseline: Option<PathBuf>,
     /// The systems to measure.
@@ -292,12 +292,15 @@ mod tests {
     }
 
     #[test]
-    fn a_baseline_adds_rows_for_go_and_python() {
+    fn a_baseline_adds_rows_for_the_sdks_outside_this_program() {
         let baselines = |options| {
             let callers = parsed(options).callers().into_iter().filter(|caller| caller.is_baseline);
             callers.map(|caller| caller.client).collect::<Vec<_>>()
         };
-        assert_eq!(baselines("--through members --baseline tree"), [Client::Go, Client::Python]);
+        assert_eq!(
+            baselines("--through members --baseline tree"),
+            [Client::Go, Client::Python, Client::Java, Client::TypeScript]
+        );
         assert!(baselines("--through members").is_empty());
     }
 

@@ -91,8 +91,8 @@ fn install_python(_: Client, tree: &Path, directory: &Path) -> Result<Program> {
 }
 
 /// Builds a generator that has the scripts `build.sh` and `run.sh`.
-fn build_with_script(client: Client, _: &Path, _: &Path) -> Result<Program> {
-    let scripts = Path::new(GENERATORS).join(client.label());
+fn build_with_script(client: Client, tree: &Path, _: &Path) -> Result<Program> {
+    let scripts = tree.join("tests/bench/generators").join(client.label());
     run(&mut Command::new(scripts.join("build.sh")))?;
     Ok(Program { path: scripts.join("run.sh"), arguments: Vec::new() })
 }
