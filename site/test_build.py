@@ -8,8 +8,8 @@ import pytest
 from bs4 import BeautifulSoup
 
 FILES = {
-    "README.md": "# Front\n\n## Documentation\n\n| To | Read |\n|---|---|\n"
-    "| Start | [Guide](docs/guide.md) · [Architecture](ARCHITECTURE.md) |\n",
+    "README.md": "# Front\n",
+    "docs/README.md": "# Index\n\n## Start\n\n- [Guide](guide.md)\n- [Architecture](../ARCHITECTURE.md)\n",
     "ARCHITECTURE.md": "# Architecture\n\n## Design pages\n\n| Subject | Pages |\n|---|---|\n"
     "| State | [log](docs/design/log.md) |\n",
     "docs/guide.md": "# Guide\n",
@@ -38,10 +38,10 @@ def blocks(*languages: str) -> str:
 @pytest.mark.parametrize(
     ("path", "text", "message"),
     [
-        ("docs/new.md", "# New\n", 'omits docs/new.md: link it under "Documentation"'),
+        ("docs/new.md", "# New\n", "omits docs/new.md: link it in docs/README.md"),
         ("docs/design/new.md", "# New\n", 'omits docs/design/new.md: link it under "Design pages"'),
-        ("README.md", FILES["README.md"] + "| End | [Gone](docs/gone.md) |\n", "lists docs/gone.md"),
-        ("README.md", "# Front\n", 'no table of links under "Documentation"'),
+        ("docs/README.md", FILES["docs/README.md"] + "- [Gone](gone.md)\n", "lists docs/gone.md"),
+        ("ARCHITECTURE.md", "# Architecture\n", 'no table of links under "Design pages"'),
         ("docs/guide.md", "[a](gone.md)\n", "docs/guide.md links gone.md"),
         ("docs/guide.md", "[a](design/log.md#gone)\n", "anchor does not exist"),
         ("docs/guide.md", "[a](../src/gone.rs)\n", "links ../src/gone.rs"),
