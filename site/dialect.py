@@ -11,7 +11,7 @@ CODE_BLOCK = re.compile(
     r"^(?P<indent> *)(?P<fence>`{3,})(?P<language>\w*).*?\n(?P=indent)(?P=fence)$", re.MULTILINE | re.DOTALL
 )
 COMMENT = re.compile(r"^ *<!--.*?--> *$", re.MULTILINE | re.DOTALL)
-CODE_SPAN_OR_LINK = re.compile(r"(`+)(?s:.+?)\1|(?<=\]\()(?P<target>[^)\s]+)(?=\))")
+CODE_SPAN_OR_LINK = re.compile(r'(`+)(?s:.+?)\1|(?P<target>(?<=\]\()[^)\s]+(?=\))|(?<=<img src=")[^"]+)')
 
 
 def translate(page: str, relink: Callable[[str], str]) -> str:

@@ -17,6 +17,8 @@ theme:
     - navigation.footer
     - navigation.path
     - toc.follow
+    # A page's headings go into the menu, because code needs the width of a second sidebar.
+    - toc.integrate
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default
