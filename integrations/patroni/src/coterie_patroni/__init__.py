@@ -1,0 +1,1 @@
+"""Coterie as the distributed configuration store (DCS) of Patroni."""
