@@ -15,6 +15,7 @@ copies=(
   charts/coterie/Chart.yaml '\nversion: '
   charts/coterie/Chart.yaml '\nappVersion: '
   client/python/pyproject.toml '\nversion = "'
+  integrations/patroni/pyproject.toml '\nversion = "'
   client/typescript/package.json "$npm_version"
   client/typescript/package-lock.json "$npm_version"
   examples/node/package-lock.json "$npm_version"

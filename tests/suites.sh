@@ -26,6 +26,7 @@ short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each,
   $1 'conformance' make test-suites "SUITES=$(turn SUITES)" ALL_WIRES=
   $1 'SDKs' make test-sdks SDK_SIDECARS=clients 'SDK_FLAGS=test_groups.py test_locks.py'
   $1 'rollout of an example' make test-frameworks "FRAMEWORKS=$(turn FRAMEWORKS)"
+  $1 'Patroni' make test-patroni SHORT=yes "SEED=$seed"
   $1 'real faults' as_root make chaos ROUNDS=1 "THREADS=$(turn THREADS)"
   $1 'object storage and fences' make test-s3 test-fences
   $1 'page, site, alerts, OpenAPI' make --jobs 2 --output-sync test-page test-docs test-monitoring test-openapi

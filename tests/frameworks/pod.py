@@ -12,9 +12,11 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection
-from typing import Any
+from typing import Any, TypeVar
 
 from local_cluster import PROGRAMS
+
+T = TypeVar("T")
 
 HOST = "127.0.0.1"
 PATIENCE = 180
@@ -23,11 +25,12 @@ GRACE_PERIOD = 30
 """Seconds, as in a pod by default."""
 
 
-def wait_until(condition: Callable[[], object], what: str) -> None:
+def wait_until(condition: Callable[[], T | None], what: str, interval: float = 0.05) -> T:
     deadline = time.monotonic() + PATIENCE
-    while not condition():
+    while not (result := condition()):
         assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.05)
+        time.sleep(interval)
+    return result
 
 
 @contextmanager
