@@ -74,8 +74,7 @@ func (o *ownedShards) admit(message *wire.DirectMessage) *Shard {
 	if !period.isWorking() || period.run == nil || !period.run.isReady {
 		return nil
 	}
-	period.handlers.Add(1)
-	period.run.handlers++
+	period.run.beginHandler()
 	return period.run
 }
 

@@ -44,7 +44,7 @@ func (s *Shard) Fence() Fence {
 
 // IsHeld reports whether this run or handler may act for the shard at this moment, as [Member.Guard] does for a leader. It
 // stays true while cancelled work writes its last checkpoint before a release. It is false once the run has failed.
-// After a return without a failure, it is true only while a handler runs with this value.
+// After a return without a failure, it is true only while a handler or [Shard.TryRun] runs with this value.
 func (s *Shard) IsHeld() bool {
 	s.period.owned.mu.Lock()
 	defer s.period.owned.mu.Unlock()
@@ -57,6 +57,44 @@ func (s *Shard) Ready() {
 	s.period.owned.mu.Lock()
 	defer s.period.owned.mu.Unlock()
 	s.isReady = s.isReady || !s.hasReturned
+}
+
+// TryRun calls f as part of this run of the shard's work, and reports whether it did. Use it for requests that arrive
+// in other goroutines, as from a work queue or an HTTP server. It returns false once the run is cancelled or has returned.
+//
+// As for a [ShardHandler], a release waits for f, up to the group's release timeout, and does not cancel it. The context of
+// f derives from ctx. It also ends when f returns, when the shard is lost or cannot be confirmed, and 5 s after the work
+// has failed. A panic of f reaches the caller.
+func (s *Shard) TryRun(ctx context.Context, f func(ctx context.Context)) bool {
+	if !s.admitCall() {
+		return false
+	}
+	defer s.period.owned.endHandler(s)
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stop := context.AfterFunc(s.period.held, func() { cancel(context.Cause(s.period.held)) })
+	defer stop()
+
+	f(ctx)
+	return true
+}
+
+func (s *Shard) admitCall() bool {
+	s.period.owned.mu.Lock()
+	defer s.period.owned.mu.Unlock()
+	if s.hasReturned || !s.period.isWorking() {
+		return false
+	}
+
+	s.beginHandler()
+	return true
+}
+
+// beginHandler makes a release wait for one more handler. The caller holds the mutex.
+func (s *Shard) beginHandler() {
+	s.period.handlers.Add(1)
+	s.handlers++
 }
 
 // shardPeriod is a shard's runs and handlers until the ownership ends, the validity lapses or the work fails.

@@ -112,6 +112,46 @@ func TestHandlersEndWithTheirReturnOrBeforeFailedWorkRunsAgain(t *testing.T) {
 	}
 }
 
+func TestTryRunHoldsTheShardUntilItsFunctionEndsAndRefusesAfterTheRun(t *testing.T) {
+	started := ownShards(t, dial(t, 0).Group(name(t)), 1, ShardOptions{})
+	run := awaitItem(t, started)
+	defer func() {
+		if recover() != "broken" || run.shard.IsHeld() {
+			t.Error("the panic has not ended the call")
+		}
+	}()
+
+	run.shard.TryRun(within(t), func(ctx context.Context) {
+		run.end <- func() error { return nil }
+		awaitItem(t, started)
+		if ctx.Err() != nil || !run.shard.IsHeld() {
+			t.Error("the function has lost the shard")
+		}
+		if run.shard.TryRun(ctx, func(context.Context) {}) {
+			t.Error("a run that has returned admits a call")
+		}
+		panic("broken")
+	})
+}
+
+func TestTheLossOfAShardCancelsTryRun(t *testing.T) {
+	group := dial(t, 0).Group(name(t))
+	run := awaitItem(t, ownShards(t, group, 1, ShardOptions{}))
+	owner, err := group.Owner(within(t), "key")
+	must(t, err)
+
+	var cause error
+	run.shard.TryRun(context.Background(), func(ctx context.Context) {
+		must(t, errorOf(group.Evict(within(t), owner.Member.ID, "test")))
+		awaitClosed(t, "the function's context ends", ctx.Done())
+		cause = context.Cause(ctx)
+	})
+
+	if !errors.Is(cause, ErrOwnershipEnded) {
+		t.Errorf("the cause is %v", cause)
+	}
+}
+
 func TestAMemberRunsTheLargestNumberOfShards(t *testing.T) {
 	started, indexes := ownShards(t, dial(t, 0).Group(name(t)), shardsMax, ShardOptions{}), map[int]bool{}
 	for range shardsMax {
