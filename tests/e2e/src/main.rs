@@ -12,6 +12,7 @@ mod fixture;
 mod http;
 mod install;
 mod kube;
+mod logs;
 mod manifests;
 mod object_storage;
 mod page;

@@ -4,6 +4,7 @@ mod backups;
 mod changes;
 mod clients;
 mod conditions;
+mod controller;
 mod copies;
 mod data;
 mod dedicated;
@@ -509,6 +510,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     clients::CLIENTS_AFTER_REINSTALL,
     clients::CHANGED_CLIENT_PODS,
     shards::SHARDS_ROLLOUT,
+    controller::SHARDED_CONTROLLER,
     tenants::TENANTS,
     tenants::TENANTS_ADDED_LATER,
     tenants::life::TENANT_LIFE,

@@ -1,12 +1,8 @@
 //! The Spring Boot example, whose scheduled method logs at least ten lines a second while it runs.
-//!
-//! All nodes share this machine's clock, so the times in the logs of different pods are comparable.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,6 +13,7 @@ use crate::context::Context;
 use crate::environment::repository;
 use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
 use crate::kube::{Kubectl, Pod};
+use crate::logs::ApplicationLogs;
 use crate::poll::{self, seconds};
 use crate::process;
 
@@ -120,21 +117,15 @@ fn overlap(spans: &[JobSpan]) -> Option<(JobSpan, JobSpan)> {
     spans.windows(2).find(|pair| pair[1].first < pair[0].last).map(|pair| (pair[0].clone(), pair[1].clone()))
 }
 
-/// Follows the log of each of the application's containers, because a log disappears with its pod.
+/// The method's spans in the logs of all pods.
 struct JobLogs<'a> {
-    kube: &'a Kubectl,
-    /// The kubectl processes, by container ID.
-    followers: BTreeMap<String, Child>,
-    sender: Sender<(String, String)>,
-    /// Each line with the name of its pod.
-    lines: Receiver<(String, String)>,
+    logs: ApplicationLogs<'a>,
     spans: BTreeMap<(String, u64), JobSpan>,
 }
 
 impl<'a> JobLogs<'a> {
     fn new(kube: &'a Kubectl) -> Self {
-        let (sender, lines) = channel();
-        Self { kube, followers: BTreeMap::new(), sender, lines, spans: BTreeMap::new() }
+        Self { logs: ApplicationLogs::new(kube, APPLICATION), spans: BTreeMap::new() }
     }
 
     fn wait_term_above(&mut self, term: u64) -> Result<JobSpan> {
@@ -150,8 +141,7 @@ impl<'a> JobLogs<'a> {
 
     /// Returns the spans so far, in the order of their starts.
     fn spans(&mut self) -> Result<Vec<JobSpan>> {
-        self.follow_new_containers()?;
-        for (pod, line) in self.lines.try_iter() {
+        for (pod, line) in self.logs.read()? {
             let Some((time, event, term)) = parse_line(&line) else { continue };
             let empty = JobSpan { pod: pod.clone(), term, first: time, last: time, lines: 0, returned: false };
             let span = self.spans.entry((pod, term)).or_insert(empty);
@@ -163,33 +153,6 @@ impl<'a> JobLogs<'a> {
         let mut spans: Vec<JobSpan> = self.spans.values().cloned().collect();
         spans.sort_by_key(|span| span.first);
         Ok(spans)
-    }
-
-    fn follow_new_containers(&mut self) -> Result<()> {
-        for pod in self.kube.pods(&format!("app={APPLICATION}"))? {
-            let Some(id) = pod.containers.first().filter(|id| pod.ready && !self.followers.contains_key(*id)) else {
-                continue;
-            };
-            let mut command = self.kube.command(&["logs", &pod.name, "-c", "app", "--follow"]);
-            let mut follower = command.stdout(Stdio::piped()).spawn().context("start kubectl")?;
-            let output = BufReader::new(follower.stdout.take().context("kubectl has no output")?);
-            self.followers.insert(id.clone(), follower);
-
-            let sender = self.sender.clone();
-            std::thread::spawn(move || {
-                output.lines().map_while(Result::ok).try_for_each(|line| sender.send((pod.name.clone(), line)))
-            });
-        }
-        Ok(())
-    }
-}
-
-impl Drop for JobLogs<'_> {
-    fn drop(&mut self) {
-        for follower in self.followers.values_mut() {
-            let _ = follower.kill();
-            let _ = follower.wait();
-        }
     }
 }
 

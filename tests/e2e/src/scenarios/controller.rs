@@ -1,0 +1,212 @@
+//! Three replicas of `examples/controller`, with injected client sidecars, reconcile a thousand objects.
+
+mod history;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+use std::process::Command;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::entry::{Needs, Scenario, scenario};
+use super::examples::apply_example;
+use crate::api::Api;
+use crate::context::Context;
+use crate::environment::repository;
+use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
+use crate::kube::{Kubectl, Pod};
+use crate::logs::ApplicationLogs;
+use crate::manifests::CONTAINER;
+use crate::page::Page;
+use crate::poll::{self, seconds};
+use crate::process;
+use history::History;
+
+/// The expected time includes compiling the Kubernetes libraries with an empty Go cache.
+pub(super) const SHARDED_CONTROLLER: Scenario = scenario(
+    "sharded_controller",
+    false,
+    540,
+    Needs::Nodes,
+    sharded_controller,
+    "three replicas of a controller reconcile 1,000 changing objects through a rollout and a kill, and never overlap",
+);
+
+/// The name of the Deployment, and of its group.
+const APPLICATION: &str = "greeter";
+const GREETINGS: &str = "greetings.example.com";
+const REPLICAS: usize = 3;
+const OBJECTS: usize = 1_000;
+/// The load changes so many objects, and then pauses.
+const BATCH: usize = 50;
+const BATCH_PAUSE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = seconds(180);
+
+fn sharded_controller(context: &Context<'_>) -> Result<()> {
+    let kube = &context.kube;
+    deploy(context)?;
+    let mut replicas = Replicas::observe(context)?;
+    change(kube, 0..OBJECTS)?;
+    let old = replicas.wait_balanced(&[])?;
+    replicas.check("the start")?;
+
+    let pods = while_changing(kube, OBJECTS, || {
+        kube.run(&["rollout", "restart", "deployment", APPLICATION])?;
+        replicas.wait_balanced(&old)
+    })?;
+    replicas.check("a rollout")?;
+
+    kill(&mut replicas, &pods[0])?;
+    replicas.check("a kill")?;
+    while_changing(kube, BATCH, || replicas.wait_balanced(&pods[..1]))?;
+    replicas.check("the rebalance")?;
+    let writers = replicas.history.writers();
+    ensure!(pods.iter().all(|pod| writers.contains(pod.name.as_str())), "only {writers:?} have written a status");
+
+    // The control: with a group for each pod, the same check must find an overlap.
+    let own_group =
+        json!([{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "-group=$(POD_NAME)"}]);
+    kube.run(&["patch", "deployment", APPLICATION, "--type=json", "-p", &own_group.to_string()])?;
+    while_changing(kube, BATCH, || {
+        poll::until("pods in different groups to overlap", TIMEOUT, || {
+            let (first, second) = replicas.read_logs()?.overlap().context("no reconciles overlap")?;
+            context.step(&format!("control: in different groups, {} and {} overlap", first.pod, second.pod));
+            Ok(())
+        })
+    })?;
+
+    kube.run(&["delete", "deployment", APPLICATION])?;
+    kube.run(&["delete", "crd", GREETINGS]).map(drop)
+}
+
+fn deploy(context: &Context<'_>) -> Result<()> {
+    let mut build = Command::new(repository()?.join("tests/e2e/controller.sh"));
+    let archive = process::run(&mut build, None).context("build the image")?;
+    context.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
+    context.step("the image is loaded");
+
+    apply_example(context, "quickstart-cluster.yaml")?;
+    context.kube.wait_condition((CLUSTERS, "demo"), "Ready", "True", READY_TIMEOUT)?;
+    let output = Page::read("docs/guides/sharded-controller.md")?.run(context, "Run the example")?;
+    ensure!(output.contains("Hello, world"), "the page's commands print {output}");
+    context.kube.run(&["delete", GREETINGS, "world"]).map(drop)
+}
+
+/// Stops a replica under load, and then kills it. The stop gives its reconciles a known end. The changes that it misses
+/// are the last, so only a successor that enqueues its new shards reconciles them.
+fn kill(replicas: &mut Replicas<'_>, pod: &Pod) -> Result<()> {
+    let Context { kube, environment, .. } = replicas.context;
+    let application = container(kube, &pod.name, CONTAINER)?;
+    let kill = environment.kill_container(&pod.node, &application)?;
+
+    while_changing(kube, BATCH, || {
+        let before = replicas.history.len();
+        poll::until("the load to arrive", TIMEOUT, || {
+            ensure!(replicas.read_logs()?.len() > before, "no reconcile has started");
+            Ok(())
+        })?;
+        environment.signal_container(&pod.node, &application, "STOP")?;
+        replicas.history.record_kill(&pod.name, Timestamp::now());
+        Ok(())
+    })?;
+
+    change(kube, 0..BATCH)?;
+    kill.send()
+}
+
+/// Creates these objects, or gives them a new spec.
+fn change(kube: &Kubectl, indexes: Range<usize>) -> Result<()> {
+    let greeting = |index| {
+        json!({
+            "apiVersion": "example.com/v1", "kind": "Greeting", "metadata": {"name": format!("guest-{index}")},
+            "spec": {"recipient": format!("guest of {}", Timestamp::now())},
+        })
+        .to_string()
+    };
+    kube.apply(&indexes.map(greeting).collect::<Vec<_>>().join("\n")).map(drop)
+}
+
+/// Changes all objects in turn until `step` has returned, and at least `changes_min` have changed.
+fn while_changing<T>(kube: &Kubectl, changes_min: usize, step: impl FnOnce() -> Result<T>) -> Result<T> {
+    std::thread::scope(|scope| {
+        let (running, ended) = channel::<()>();
+        let load = scope.spawn(move || {
+            let mut changes = 0;
+            while ended.recv_timeout(BATCH_PAUSE) == Err(RecvTimeoutError::Timeout) || changes < changes_min {
+                let first = changes % OBJECTS;
+                change(kube, first..first + BATCH)?;
+                changes += BATCH;
+            }
+            anyhow::Ok(())
+        });
+
+        let result = step();
+        drop(running);
+        load.join().expect("the load does not panic").context("change the objects").and(result)
+    })
+}
+
+/// Observes the controller's pods, their shards and their reconciles.
+struct Replicas<'a> {
+    context: &'a Context<'a>,
+    api: Api,
+    logs: ApplicationLogs<'a>,
+    history: History,
+}
+
+impl<'a> Replicas<'a> {
+    fn observe(context: &'a Context<'a>) -> Result<Self> {
+        let logs = ApplicationLogs::new(&context.kube, APPLICATION);
+        Ok(Self { context, api: Api::open(&context.kube, "demo-0")?, logs, history: History::default() })
+    }
+
+    fn read_logs(&mut self) -> Result<&History> {
+        for (pod, line) in self.logs.read()? {
+            self.history.record_line(&pod, &line);
+        }
+        Ok(&self.history)
+    }
+
+    /// Waits until no container of `old` is left, and all replicas own equally many shards and have logged a reconcile.
+    fn wait_balanced(&mut self, old: &[Pod]) -> Result<Vec<Pod>> {
+        poll::until("the replicas to divide the shards", TIMEOUT, || {
+            let shards = self.api.request("GET", &format!("/v1/groups/{APPLICATION}/shards"), None)?.ok()?;
+            let owners = shards["owners"].as_array().context("the group has no shards")?;
+            let share = |id| owners.iter().filter(|owner| owner.get("member") == id).count();
+            let members = shards["members"].as_array().into_iter().flatten();
+            let balanced: BTreeSet<_> = members
+                .filter(|member| share(member.get("id")) == owners.len() / REPLICAS)
+                .filter_map(|member| member["sidecar"].as_str())
+                .collect();
+            ensure!(balanced.len() == REPLICAS, "only {balanced:?} own their share");
+
+            let pods = self.context.kube.pods(&format!("app={APPLICATION}"))?;
+            let is_new = |pod: &Pod| old.iter().all(|old| old.containers != pod.containers);
+            ensure!(pods.iter().all(|pod| is_new(pod) && balanced.contains(pod.name.as_str())), "they are {pods:?}");
+
+            let history = self.read_logs()?;
+            ensure!(pods.iter().all(|pod| pod.ready && history.has_pod(&pod.name)), "a log is missing: {pods:?}");
+            Ok(pods)
+        })
+    }
+
+    /// Checks the history so far. The load must have ended, because a later change would hide a missed one.
+    fn check(&mut self, after: &str) -> Result<()> {
+        let generations: u64 = poll::until("every object to be reconciled", TIMEOUT, || {
+            let objects = self.context.kube.list(GREETINGS, "")?;
+            ensure!(objects.len() == OBJECTS, "there are {} objects", objects.len());
+            self.read_logs()?.check_reconciled(&objects)?;
+            Ok(objects.iter().filter_map(|object| object["metadata"]["generation"].as_u64()).sum())
+        })?;
+
+        let history = &self.history;
+        ensure!(history.overlap().is_none(), "two replicas reconciled at once: {:?}", history.overlap());
+        self.context.measured(format!("after {after}: {generations} generations, {history}, no overlap"));
+        Ok(())
+    }
+}
