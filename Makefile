@@ -66,7 +66,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
 	patroni test-patroni test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
@@ -238,6 +238,10 @@ patroni: needs-cargo needs-python ## run three members, three client sidecars, a
 test-patroni: needs-cargo needs-python ## Patroni through 30 faults, on Coterie and on etcd: make test-patroni SEED=7, or SHORT=yes
 	$(BUILD)
 	tests/patroni/test.sh $(if $(filter yes,$(SHORT)),--short) $(if $(SEED),--seed "$(SEED)")
+
+test-controller: needs-cargo needs-go ## the linter and the unit tests of the sharded Kubernetes controller
+	$(BUILD)
+	examples/controller/test.sh
 
 test-openapi: needs-cargo needs-python ## clients that are generated from the OpenAPI document, in TypeScript and Python; needs npm
 	$(BUILD)

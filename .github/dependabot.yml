@@ -13,7 +13,7 @@ updates:
       crates: {patterns: ["*"]}
 
   - package-ecosystem: gomod
-    directories: [/client/go, /tests/bench/generators/go, /tests/sdks/go, /tests/sim/porcupine]
+    directories: [/client/go, /examples/controller, /tests/bench/generators/go, /tests/sdks/go, /tests/sim/porcupine]
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
     groups:

@@ -24,7 +24,7 @@ seed=$(<"$directory/seed")
 all_suites() { # all_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
   local target first count commit
   for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
-    test-frameworks test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
+    test-frameworks test-controller test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
     $1 "$target" make "$target"
   done
   for ((first = 0; first < seeds; first += 100)); do

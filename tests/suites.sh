@@ -44,6 +44,7 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   $1 13 'all failures' make test-failures
   for each in $(values SDK_SIDECARS); do $1 8 "SDKs through $each" make test-sdks "SDK_SIDECARS=$each"; done
   $1 4 'snippets of the manual' make test-snippets
+  $1 7 'sharded controller' make test-controller
   $1 7 'conformance on all wires' make test-suites
   $1 7 'installation of the SDKs' as_root make test-install-short
   $1 5 'more real faults' as_root make chaos
