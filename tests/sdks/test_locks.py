@@ -10,6 +10,7 @@ from protocol import PATIENCE, Failure, Like, fails, until
 from sdk import Client
 from world import World
 
+BATCH = 50
 LOCK_WAITERS_MAX = 1_000
 
 
@@ -149,14 +150,19 @@ async def test_readers_share_a_lock_and_do_not_overtake_a_writer(here: Client, t
 @pytest.mark.sidecar_newer_than(7)
 async def test_a_waiter_outlasts_the_full_queue_of_a_lock(here: Client, there: Client, name: str) -> None:
     holder = await here.lock(name).acquire()
-    queued = [here.lock(name).acquire() for _ in range(LOCK_WAITERS_MAX)]
-    await until(here.lock(name).get, Like(waiting=LOCK_WAITERS_MAX))
+    # The holder's renewals wait behind its client's earlier requests. One burst would make this a test of speed.
+    batches = []
+    for waiting in range(BATCH, LOCK_WAITERS_MAX + 1, BATCH):
+        batches.append([here.lock(name).acquire() for _ in range(BATCH)])
+        await until(here.lock(name).get, Like(waiting=waiting))
 
     beyond = there.lock(name).acquire()
     with fails("lock_held"):
         await there.lock(name).acquire(wait_ms=500)
 
-    await asyncio.gather(*(waiter.stop() for waiter in queued))
+    for batch in batches:
+        await asyncio.gather(*(waiter.stop() for waiter in batch))
+        await here.lock(name).get()
     await holder.release()
     assert (await beyond)["token"] > holder["token"]
 
