@@ -85,8 +85,14 @@ pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Res
     {
         return Ok(program::report(program, &error));
     }
-    // A consumer waits for a missing sidecar, which would hide a wrong address.
+    // A worker waits for a missing sidecar or group, which would hide a wrong address or name.
     group.client().status().await?;
+    if let Err(error) = group.term().await
+        && error.code() == "group_unknown"
+    {
+        return Err(error.into());
+    }
+
     let mut shutdown = Signals::listen(&SHUTDOWN)?;
     descendants::adopt();
     losses::print();
