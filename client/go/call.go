@@ -63,7 +63,7 @@ func (c *call) run(ctx context.Context) error {
 		c.expiry = time.Now().Add(c.timeout)
 	}
 	if c.kind == deduplicated {
-		c.id = c.client.ids.mint()
+		c.id = c.client.ids.mint(wallClock)
 		defer c.client.ids.finish(c.id)
 	}
 

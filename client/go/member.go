@@ -107,7 +107,7 @@ func (g *Group) joinWithRetries(ctx context.Context, request *wire.JoinRequest) 
 func (g *Group) join(ctx context.Context, request *wire.JoinRequest) (_ *Member, failed *Error) {
 	span := g.client.startSpan(ctx, wire.Groups_JoinStream_FullMethodName)
 	defer func() { span.finish(failed) }()
-	id := g.client.ids.mint()
+	id := g.client.ids.mint(wallClock)
 	defer g.client.ids.finish(id)
 	lifetime, end := context.WithCancel(context.Background())
 	inTime := context.AfterFunc(ctx, end)

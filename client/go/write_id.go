@@ -13,6 +13,10 @@ import (
 // applied.
 const spanMax = 120
 
+// clockBackMsMax is how far the wall clock may step back while request IDs continue from the newest. It is far less
+// than an ID may be ahead of a partition's time.
+const clockBackMsMax = 10_000
+
 // uuid is an identifier as in RFC 9562.
 type uuid [16]byte
 
@@ -44,13 +48,20 @@ type slot struct {
 }
 
 // mint returns a new write ID. Call finish when the write has finished.
-func (i *clientIDSlots) mint() writeID {
+func (i *clientIDSlots) mint(readClock func() time.Time) writeID {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	chosen := i.free()
+
+	at := readClock() // under the lock, so that a delayed goroutine does not look like a step back
+	if at.UnixMilli()+clockBackMsMax < int64(i.clock.last>>12) {
+		// Lower request IDs need new client IDs. Writes in flight keep theirs.
+		i.clock, i.slots = uuidClock{}, nil
+	}
+
+	chosen := i.free(at)
 	chosen.minted++
 	chosen.inFlight++
-	return writeID{client: chosen.client, request: i.clock.next(wallClock()), slot: chosen}
+	return writeID{client: chosen.client, request: i.clock.next(at), slot: chosen}
 }
 
 func (i *clientIDSlots) finish(id writeID) {
@@ -62,13 +73,13 @@ func (i *clientIDSlots) finish(id writeID) {
 	}
 }
 
-func (i *clientIDSlots) free() *slot {
+func (i *clientIDSlots) free(at time.Time) *slot {
 	for _, slot := range i.slots {
 		if slot.minted < spanMax {
 			return slot
 		}
 	}
-	i.slots = append(i.slots, &slot{client: i.clock.next(wallClock())})
+	i.slots = append(i.slots, &slot{client: i.clock.next(at)})
 	return i.slots[len(i.slots)-1]
 }
 

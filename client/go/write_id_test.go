@@ -27,10 +27,10 @@ func TestRequestIDsAreVersion7AndIncreaseWhileTheClockStandsStill(t *testing.T) 
 
 func TestADelayedWriteStaysWithinTheDeduplicationWindow(t *testing.T) {
 	var ids clientIDSlots
-	heldUp := ids.mint()
+	heldUp := ids.mint(wallClock)
 	beside := 1
 	for range 1_000 {
-		next := ids.mint()
+		next := ids.mint(wallClock)
 		if next.client == heldUp.client {
 			beside++
 		}
@@ -43,8 +43,30 @@ func TestADelayedWriteStaysWithinTheDeduplicationWindow(t *testing.T) {
 		t.Errorf("%d client IDs are in use", len(ids.slots))
 	}
 	ids.finish(heldUp)
-	if ids.mint().client != heldUp.client {
+	if ids.mint(wallClock).client != heldUp.client {
 		t.Error("a client ID is not reused after its requests have finished")
+	}
+}
+
+func TestRequestIDsFollowACorrectedClockUnderANewClientID(t *testing.T) {
+	const nowMs = 0x0123456789ab
+	var ids clientIDSlots
+	mintAt := func(ms int64) writeID { return ids.mint(func() time.Time { return time.UnixMilli(ms) }) }
+
+	ahead, slightlyBack := mintAt(nowMs+clockBackMsMax+1), mintAt(nowMs+1)
+	if slightlyBack.client != ahead.client || slightlyBack.request.String() <= ahead.request.String() {
+		t.Errorf("after a small step back, %v follows %v", slightlyBack, ahead)
+	}
+
+	corrected := mintAt(nowMs)
+	if corrected.client == ahead.client || corrected.request.String()[:13] != "01234567-89ab" {
+		t.Errorf("after the correction, %v follows %v", corrected, ahead)
+	}
+
+	ids.finish(ahead)
+	ids.finish(slightlyBack)
+	if next := mintAt(nowMs); next.client != corrected.client || next.request.String() <= corrected.request.String() {
+		t.Errorf("after the earlier writes have finished, %v follows %v", next, corrected)
 	}
 }
 

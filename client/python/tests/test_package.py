@@ -10,6 +10,7 @@ import pickle
 import re
 import subprocess
 import sys
+import time
 from graphlib import TopologicalSorter
 from importlib.util import resolve_name
 from pathlib import Path
@@ -19,7 +20,7 @@ import pytest
 from support import ROOT
 
 from coterie import Client, Error, RequestId, sync
-from coterie._request_id import SPAN_MAX, ClientIdSlots
+from coterie._request_id import CLOCK_BACK_MS_MAX, SPAN_MAX, ClientIdSlots
 
 HERE = ROOT / "client/python"
 EXAMPLES = re.findall(r"```python\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)
@@ -101,6 +102,42 @@ def test_a_delayed_write_stays_within_the_deduplication_window() -> None:
         others.append(other[0])
     assert others == [delayed] * (SPAN_MAX - 1) + [others[-1]]
     assert others[-1] != delayed
+
+
+def test_request_ids_follow_a_corrected_clock_under_a_new_client_id(monkeypatch: pytest.MonkeyPatch) -> None:
+    now_ms = 1_700_000_000_000
+    times_ms = iter([now_ms + CLOCK_BACK_MS_MAX + 1, now_ms + 1, now_ms, now_ms])
+    monkeypatch.setattr("coterie._request_id.unix_ns", lambda: next(times_ms) * 1_000_000)
+    slots = ClientIdSlots()
+
+    ahead, slightly_back, corrected = slots.mint(), slots.mint(), slots.mint()
+    slots.finish(ahead)
+    slots.finish(slightly_back)
+    following = slots.mint()
+
+    assert ahead[0] == slightly_back[0] != corrected[0] == following[0]
+    assert corrected[1] < following[1] < ahead[1] < slightly_back[1]
+    assert int.from_bytes(corrected[1][:6]) == now_ms
+
+
+async def test_writes_succeed_as_soon_as_the_clock_is_corrected(
+    endpoints: list[str], name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    minutes_ahead = 4
+    monkeypatch.setattr("coterie._request_id.unix_ns", lambda: time.time_ns() + minutes_ahead * 60 * 10**9)
+    async with Client(endpoints[0]) as client:
+        counter = client.map(name).counter("writes")
+        # The partition forgets some of these, and then rejects lower request IDs with their client ID.
+        writes = 2 * SPAN_MAX
+        for _ in range(writes):
+            await counter.add(1)
+
+        minutes_ahead = 60
+        with pytest.raises(Error, match="ahead of the partition's time"):
+            await counter.add(1)
+
+        minutes_ahead = 0
+        assert await counter.add(1) == writes + 1
 
 
 @pytest.mark.parametrize("endpoint", ["localhost:7300", "https://localhost", ""])

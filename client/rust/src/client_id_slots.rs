@@ -27,7 +27,7 @@ const SLOTS: u128 = 64;
 /// The client ID slots of one client. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientIdSlots {
-    client: u128,
+    client: Uuid,
     slots: Arc<Mutex<Vec<Slot>>>,
 }
 
@@ -62,7 +62,7 @@ impl Drop for InFlightId {
 impl ClientIdSlots {
     /// Creates the slots for the client with this ID.
     pub(crate) fn new(client: Uuid) -> Self {
-        Self { client: client.as_u128(), slots: Arc::default() }
+        Self { client, slots: Arc::default() }
     }
 
     /// Mints a request ID. If all slots are full, it uses the least full one: at worst, that slot's oldest request is
@@ -86,9 +86,9 @@ impl ClientIdSlots {
         InFlightId { request: RequestId(Uuid::from_u128(id)), slots: self.clone(), number }
     }
 
-    /// Returns the client ID to send a request with. It always differs from the client's own ID, which unary calls use.
+    /// Returns the client ID to send a request with. It always differs from the one that unary calls use.
     pub(crate) fn client_id_for(&self, request: RequestId) -> Uuid {
-        let id = self.client ^ (slot_of(request) + 1);
+        let id = request.client_id_in_epoch(self.client).as_u128() ^ (slot_of(request) + 1);
         // A client ID must not be nil.
         Uuid::from_u128(if id == 0 { SLOTS } else { id })
     }
@@ -105,6 +105,7 @@ fn slot_of(request: RequestId) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request_id::RequestIdGenerator;
 
     #[test]
     fn d11_sequential_requests_use_one_client_id() {
@@ -136,6 +137,17 @@ mod tests {
             assert!(ids.windows(2).all(|pair| pair[0] < pair[1]));
             assert!(ids.len() as u64 <= SPAN_MAX);
         }
+    }
+
+    #[test]
+    fn d11_a_slot_has_another_client_id_after_the_clock_is_corrected() {
+        const HOUR_MS: u128 = 3_600_000;
+        let (mut ids, slots) = (RequestIdGenerator::new(), ClientIdSlots::new(Uuid::now_v7()));
+        let [ahead, corrected] = [2 * HOUR_MS, HOUR_MS].map(|wall_ms| {
+            let in_first_slot = ids.mint(wall_ms).0.as_u128() / SLOTS * SLOTS;
+            slots.client_id_for(RequestId(Uuid::from_u128(in_first_slot)))
+        });
+        assert_ne!(ahead, corrected);
     }
 
     #[test]

@@ -206,7 +206,8 @@ impl Client {
     /// not deduplicate them.
     pub(crate) fn with_ids<T>(&self, message: T, id: RequestId) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
-        for (key, value) in [("coterie-client-id", self.options.id), ("coterie-request-id", id.0)] {
+        let client = id.client_id_in_epoch(self.options.id);
+        for (key, value) in [("coterie-client-id", client), ("coterie-request-id", id.0)] {
             request.metadata_mut().insert(key, value.to_string().parse().expect("a UUID is ASCII"));
         }
         request

@@ -1,16 +1,80 @@
 //! The ID that makes the retry of a write safe (D11).
+//!
+//! After the clock is set far back, IDs that continue from the newest would be rejected as ahead of time, and lower
+//! ones as expired. So a new *epoch* starts, with client IDs of its own. A retry has only the request ID from which to
+//! derive its client ID, so the request ID names its epoch:
+//!
+//! ```text
+//!   bits            48             4         12        2         32       22      8
+//!   first epoch     milliseconds   version   counter   variant   random   random  random
+//!   later epochs    milliseconds   version   counter   variant   marker   epoch   random
+//! ```
+
+use std::sync::{Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use uuid::{NoContext, Timestamp, Uuid};
+
+/// How far the wall clock may step back while request IDs continue from the newest. It is far less than an ID may be
+/// ahead of a partition's time.
+const CLOCK_BACK_MS_MAX: u128 = 10_000;
+
+const COUNTER_BITS: u32 = 12;
+/// An arbitrary value that tells an epoch from random bits. Applications store request IDs, so it must never change.
+const MARKER: u128 = 0xb5e1_7c93 << 30;
+const MARKER_MASK: u128 = 0xffff_ffff << 30;
+const EPOCH_MASK: u128 = 0x3f_ffff << 8;
 
 /// Identifies one write. The cluster applies a write once, however often it is retried with the same ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub Uuid);
 
 impl RequestId {
-    /// Returns a new ID that is greater than all IDs that this process has minted.
+    /// Returns a new ID that is greater than all IDs that this process has minted. If the wall clock is set back by
+    /// more than 10 s, the IDs start again from the new time.
     pub fn mint() -> Self {
-        Self(Uuid::now_v7())
+        static GENERATOR: Mutex<RequestIdGenerator> = Mutex::new(RequestIdGenerator::new());
+
+        // The clock is read under the lock, so that a delayed thread does not look like a step back.
+        let mut generator = GENERATOR.lock().unwrap_or_else(PoisonError::into_inner);
+        generator.mint(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis())
+    }
+
+    /// Returns the client ID that stands for `client` in this request's epoch. In the first epoch, that is `client`.
+    pub(crate) fn client_id_in_epoch(self, client: Uuid) -> Uuid {
+        let marked_epoch = self.0.as_u128() & (MARKER_MASK | EPOCH_MASK);
+        if marked_epoch & MARKER_MASK == MARKER { Uuid::from_u128(client.as_u128() ^ marked_epoch) } else { client }
+    }
+}
+
+/// Mints UUIDs of version 7 (RFC 9562) that increase within an epoch. `Uuid::now_v7` never follows a clock back, and
+/// its counter leaves no room for the marker.
+pub(crate) struct RequestIdGenerator {
+    /// Unix milliseconds, followed by the counter.
+    last_stamp: u128,
+    /// `None` in the first epoch. Later ones are random, so that a restarted process does not repeat them.
+    epoch: Option<u128>,
+}
+
+impl RequestIdGenerator {
+    pub(crate) const fn new() -> Self {
+        Self { last_stamp: 0, epoch: None }
+    }
+
+    pub(crate) fn mint(&mut self, wall_ms: u128) -> RequestId {
+        let (_, variant_and_random) = Uuid::new_v7(Timestamp::from_unix(NoContext, 0, 0)).as_u64_pair();
+        let mut low = u128::from(variant_and_random);
+        if wall_ms + CLOCK_BACK_MS_MAX < self.last_stamp >> COUNTER_BITS {
+            *self = Self { last_stamp: 0, epoch: Some(low & EPOCH_MASK) };
+        }
+        if let Some(epoch) = self.epoch {
+            low = (low & !(MARKER_MASK | EPOCH_MASK)) | MARKER | epoch;
+        }
+
+        self.last_stamp = (self.last_stamp + 1).max(wall_ms << COUNTER_BITS);
+        let (milliseconds, counter) = (self.last_stamp >> COUNTER_BITS, self.last_stamp % (1 << COUNTER_BITS));
+        RequestId(Uuid::from_u128((milliseconds << 80) | (7 << 76) | (counter << 64) | low))
     }
 }
 
@@ -18,9 +82,41 @@ impl RequestId {
 mod tests {
     use super::*;
 
+    const NOW_MS: u128 = 1_700_000_000_000;
+
     #[test]
     fn d11_request_ids_increase() {
         let ids: Vec<_> = (0..1_000).map(|_| RequestId::mint()).collect();
         assert!(ids.windows(2).all(|pair| pair[0] < pair[1]));
+    }
+
+    #[test]
+    fn d11_ids_do_not_fall_when_the_clock_is_set_back_a_little() {
+        let (mut ids, own) = (RequestIdGenerator::new(), Uuid::now_v7());
+        let (before, after) = (ids.mint(NOW_MS), ids.mint(NOW_MS - CLOCK_BACK_MS_MAX));
+        assert!(before < after);
+        assert_eq!(after.client_id_in_epoch(own), own);
+    }
+
+    #[test]
+    fn d11_ids_follow_each_correction_of_the_clock_under_a_new_client_id() {
+        let (mut ids, own) = (RequestIdGenerator::new(), Uuid::now_v7());
+        for _ in 0..2 {
+            let ahead = ids.mint(NOW_MS + CLOCK_BACK_MS_MAX + 1);
+            let after: Vec<_> = (0..2 << COUNTER_BITS).map(|_| ids.mint(NOW_MS)).collect();
+            assert_eq!(after[0].0.as_u128() >> 80, NOW_MS);
+            assert_eq!((after[0].0.get_version_num(), after[0].0.get_variant()), (7, uuid::Variant::RFC4122));
+            assert!(after.windows(2).all(|pair| pair[0] < pair[1]));
+
+            let client = after[0].client_id_in_epoch(own);
+            assert!(![own, ahead.client_id_in_epoch(own)].contains(&client));
+            assert!(after.iter().all(|id| id.client_id_in_epoch(own) == client));
+        }
+    }
+
+    #[test]
+    fn d11_an_id_from_another_generator_keeps_the_configured_client_id() {
+        let own = Uuid::now_v7();
+        assert_eq!(RequestId(Uuid::now_v7()).client_id_in_epoch(own), own);
     }
 }

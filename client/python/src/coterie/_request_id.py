@@ -26,6 +26,12 @@ SPAN_MAX = 120
 The cluster remembers the results of the last 128 writes of each client ID, and rejects an older one with `expired`.
 """
 
+CLOCK_BACK_MS_MAX = 10_000
+"""How far the wall clock may step back while request IDs continue from the newest.
+
+It is far less than an ID may be ahead of a partition's time.
+"""
+
 VERSION_AND_VARIANT = 0x7 << 76 | 0x2 << 62
 RANDOM_BITS = 0xFFF << 64 | (1 << 61) - 1
 """The bit above the lower ones stays free, so that counting on from them never reaches the variant."""
@@ -48,6 +54,9 @@ class ClientIdSlots:
     """Mints request IDs for one thread. It moves to another client ID while a delayed write is being overtaken."""
 
     def __init__(self) -> None:
+        self._reset()
+
+    def _reset(self) -> None:
         self._slot = _Slot()
         self._slots = {self._slot.client: self._slot}
         self._millisecond = 0
@@ -56,14 +65,20 @@ class ClientIdSlots:
     def mint(self) -> WriteId:
         """Returns the IDs of a write, which counts as in flight until `finish`.
 
-        The request ID is a UUID of version 7 (RFC 9562, section 5.7) that is greater than all earlier ones.
+        The request ID is a UUID of version 7 (RFC 9562, section 5.7) that is greater than all earlier ones of its
+        client ID.
         """
+        millisecond = unix_ns() // 1_000_000
+        if millisecond + CLOCK_BACK_MS_MAX < self._millisecond:
+            # Lower request IDs need new client IDs. Writes in flight keep theirs.
+            self._reset()
+
         slot = self._slot
         if not slot.has_capacity():
             slot = self._slot = next((other for other in self._slots.values() if other.has_capacity()), None) or _Slot()
             self._slots[slot.client] = slot
 
-        if (millisecond := unix_ns() // 1_000_000) > self._millisecond:
+        if millisecond > self._millisecond:
             self._millisecond = millisecond
             self._last = millisecond << 80 | VERSION_AND_VARIANT | int.from_bytes(os.urandom(10)) & RANDOM_BITS
         self._last += 1
@@ -74,4 +89,6 @@ class ClientIdSlots:
         return slot.client, request
 
     def finish(self, ids: WriteId) -> None:
-        del self._slots[ids[0]].in_flight[ids[1]]
+        # The slot is gone if the clock was set back during the write.
+        if slot := self._slots.get(ids[0]):
+            del slot.in_flight[ids[1]]
