@@ -1,8 +1,10 @@
 """The store's interface as Patroni calls it, on real sidecars and without PostgreSQL."""
 
 import os
+import re
 import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from uuid import uuid4
 
@@ -71,10 +73,24 @@ def test_only_the_leader_renews_or_deletes_the_leader_key(store):
     assert a.get_cluster().leader is None
 
 
+def test_one_node_wins_when_a_late_renewal_races_with_claims(store, entries):
+    former, *rivals = (store(name) for name in "abc")
+    with ThreadPoolExecutor() as threads:
+        for _ in range(20):
+            assert former.take_leader()
+            view = former.get_cluster()
+            entries.delete(former.leader_path)
+
+            calls = [threads.submit(former.update_leader, view, None)]
+            calls += [threads.submit(rival.acquire_leader_lock) for rival in rivals]
+            winners = [name for name, call in zip("abc", calls, strict=True) if call.result()]
+            assert winners == [former.get_cluster().leader.name]
+
+
 @pytest.mark.parametrize("claim", ["acquire_leader_lock", "take_leader"])
 def test_the_keys_of_a_silent_node_expire(store, entries, claim):
     a = store("a", ttl=1)
-    assert getattr(a, claim)() and a.touch_member({"role": "primary"})
+    assert a.touch_member({"role": "primary"}) and getattr(a, claim)()
     wait_until(lambda: not list(entries.list()), "the keys expire")
 
 
@@ -135,6 +151,13 @@ def test_damaged_values_do_not_hide_the_leader(store, entries):
     for key in ("config", "status", "sync", "history", "failsafe", "failover", "members/a"):
         entries.put(a.client_path(key), b"\xff{")
     assert a.acquire_leader_lock() and a.get_cluster().leader.name == "a"
+
+
+def test_a_value_that_patroni_cannot_parse_counts_as_an_outage(store):
+    a = store("a")
+    assert a.set_failover_value('{"scheduled_at":"soon"}')
+    with pytest.raises(DCSError, match="soon"):
+        a.get_cluster()
 
 
 def test_each_citus_group_has_a_leader_and_the_coordinator_sees_all(store):
@@ -203,7 +226,7 @@ def test_a_terminating_pod_keeps_the_lead_until_patroni_releases_it(store, sidec
     assert a.delete_leader(a.get_cluster().leader)
 
 
-def test_an_outage_is_not_taken_for_a_lost_election(store, sidecars, caplog):
+def test_an_outage_is_not_taken_for_a_lost_election(store, sidecars):
     a = store("a")
     assert a.acquire_leader_lock()
     view = a.get_cluster()
@@ -213,11 +236,34 @@ def test_an_outage_is_not_taken_for_a_lost_election(store, sidecars, caplog):
         for call in (a.get_cluster, a.acquire_leader_lock, lambda: a.update_leader(view, None)):
             with pytest.raises(DCSError):
                 call()
-
-        a.set_retry_timeout(30)
         assert a.write_sync_state("a", None, 0) is None
-        assert "key=/service/shop/sync error=no answer within 1 s" in caplog.text
+
+    a.set_retry_timeout(90)
     assert a.update_leader(a.get_cluster(), None)
+
+
+@pytest.mark.parametrize("claim", ["acquire_leader_lock", "take_leader", "update_leader"])
+def test_the_calls_of_a_leader_fail_before_its_key_expires(store, sidecars, caplog, monkeypatch, claim):
+    # Only the waits that the store reports advance its clock, so the machine's speed does not matter.
+    def waited():
+        return sum(map(float, re.findall(r"no answer within ([\d.]+) s", caplog.text)))
+
+    monkeypatch.setattr("coterie_patroni.store.monotonic", waited)
+    a = store("a", ttl=2, retry_timeout=30)
+    if claim == "update_leader":
+        assert store("a").take_leader() and a.update_leader(a.get_cluster(), None)
+    else:
+        assert getattr(a, claim)()
+
+    with paused(sidecars["client"]):
+        assert not a.set_history_value("[]") and not a.touch_member({"role": "primary"})
+        with pytest.raises(DCSError):
+            a.get_cluster()
+    assert 0 < waited() < a.ttl
+
+    # In failsafe mode a primary outlasts its key, and must be able to write it again.
+    monkeypatch.setattr("coterie_patroni.store.monotonic", lambda: a.ttl)
+    assert a.take_leader()
 
 
 def test_a_failed_read_names_its_cause(store):

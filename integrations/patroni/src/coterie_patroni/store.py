@@ -14,8 +14,10 @@ from __future__ import annotations
 
 import json
 import logging
+import math
 from collections import defaultdict
 from collections.abc import Callable
+from time import monotonic
 from typing import Any, Literal, TypeVar
 
 from coterie import Change, Condition, RetryPolicy, Revision, sync
@@ -34,10 +36,6 @@ T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 BACKOFF = RetryPolicy(longest_pause=0.5, attempts=None)
-
-OUTAGE_WRITE_SECONDS = 1
-"""The limit of a write that follows a failed call. A cycle has several writes, and only the next read demotes the
-primary. If each write took `retry_timeout`, the leader key would expire first."""
 
 REPLICA_DELAY_SECONDS = 0.5
 """A replica waits so much longer than asked, so that the leader's status, and not the timer, starts its next cycle."""
@@ -58,7 +56,8 @@ class Coterie(AbstractDCS):
         self._ttl = int(config.get("ttl", 30))
         self._retry_timeout = int(config.get("retry_timeout", 10))
         self._map = self._settings.open_map(self._retry_timeout)
-        self._has_failed = False
+        # The earliest time at which this node's leader key can expire. It is in the past if the node does not lead.
+        self._leads_until = -math.inf
 
         if not self._ctl:
             Watcher(self._settings.open_map(), self.client_path(""), self._name, self.event.set).start()
@@ -89,7 +88,7 @@ class Coterie(AbstractDCS):
     # Reads
 
     def _load_cluster(self, path: str, loader: Callable[[str], T]) -> T:
-        return self._call(path, lambda: loader(path), self._retry_timeout)
+        return self._call(path, lambda: loader(path))
 
     def _postgresql_cluster_loader(self, path: str) -> Cluster:
         return cluster_from_entries({entry.key.removeprefix(path): entry for entry in self._map.list(path)})
@@ -105,7 +104,7 @@ class Coterie(AbstractDCS):
     # Keys with a TTL
 
     def attempt_to_acquire_leader(self) -> bool:
-        return self._call(self.leader_path, self._create_leader_key, self._retry_timeout)
+        return self._claim(self._create_leader_key)
 
     def _update_leader(self, leader: Leader) -> bool:
         def renew() -> bool:
@@ -116,12 +115,16 @@ class Coterie(AbstractDCS):
                 self._if_leading(Change.put(self.leader_path, self._name, ttl=self._ttl)) or self._create_leader_key()
             )
 
-        return self._call(self.leader_path, renew, self._retry_timeout)
+        return self._claim(renew)
 
     def take_leader(self) -> bool:
-        return bool(self._write(self.leader_path, lambda: self._map.put(self.leader_path, self._name, ttl=self._ttl)))
+        try:
+            return self._claim(lambda: bool(self._map.put(self.leader_path, self._name, ttl=self._ttl)))
+        except CoterieError:
+            return False
 
     def _delete_leader(self, leader: Leader) -> bool:
+        self._leads_until = -math.inf
         return self._write(self.leader_path, lambda: self._if_leading(Change.delete(self.leader_path)))
 
     def touch_member(self, data: dict[str, Any]) -> bool:
@@ -134,6 +137,13 @@ class Coterie(AbstractDCS):
             return bool(self._map.put(self.member_path, json.dumps(data, separators=(",", ":")), ttl=self._ttl))
 
         return self._write(self.member_path, renew)
+
+    def _claim(self, write_leader_key: Callable[[], bool]) -> bool:
+        # The TTL may start as soon as the write is sent, however late the answer is.
+        expiry = monotonic() + self._ttl
+        is_leader = self._call(self.leader_path, write_leader_key)
+        self._leads_until = expiry if is_leader else -math.inf
+        return is_leader
 
     def _create_leader_key(self) -> bool:
         return self._map.put_if_absent(self.leader_path, self._name, ttl=self._ttl) is not None
@@ -199,13 +209,23 @@ class Coterie(AbstractDCS):
 
     def _write(self, key: str, operation: Callable[[], T]) -> T | Literal[False]:
         try:
-            return self._call(key, operation, OUTAGE_WRITE_SECONDS if self._has_failed else self._retry_timeout)
+            return self._call(key, operation)
         except CoterieError:
             return False
 
-    def _call(self, key: str, operation: Callable[[], T], seconds: float) -> T:
-        """Retries `operation` for `seconds`. The SDK repeats a write of unknown outcome under the same request ID."""
-        cause = f"no answer within {seconds} s; check the sidecar and the quorum with `coterie status`"
+    def _call_seconds(self) -> float:
+        """A leader's call gets at most half the rest of its key's life, so any number of calls end before the key does.
+
+        A cycle has several calls, and only a failed read or renewal demotes the primary. Patroni ensures that
+        `loop_wait + 2 * retry_timeout <= ttl`, so the first call of a punctual cycle has all of `retry_timeout`.
+        """
+        left = self._leads_until - monotonic()
+        return min(self._retry_timeout, left / 2) if left > 0 else self._retry_timeout
+
+    def _call(self, key: str, operation: Callable[[], T]) -> T:
+        """Retries `operation`. The SDK repeats a write of unknown outcome under the same request ID."""
+        seconds = self._call_seconds()
+        cause = f"no answer within {seconds:.1f} s; check the sidecar and the quorum with `coterie status`"
 
         def attempt() -> T:
             nonlocal cause
@@ -217,15 +237,15 @@ class Coterie(AbstractDCS):
 
         try:
             with sync.timeout(seconds):
-                result = sync.retry(attempt, BACKOFF)
+                return sync.retry(attempt, BACKOFF)
         except (sync.Error, TimeoutError):
-            self._has_failed = True
             # Patroni logs that its store has failed, but not why.
             log.warning("coterie call failed key=%s error=%s", key, cause)
             raise CoterieError(cause) from None
-
-        self._has_failed = False
-        return result
+        except Exception as error:
+            # After any error but a DCSError, Patroni skips the cycle: the primary would neither renew nor demote.
+            log.exception("coterie call failed key=%s", key)
+            raise CoterieError(repr(error)) from error
 
 
 def _is_applied(conditional_write: Callable[[], object]) -> bool:
