@@ -27,7 +27,7 @@ if [ $# = 0 ]; then
   set -- "${parts[@]}"
 fi
 # A single part would package the programs of the earlier version, or list its archive for the installer.
-stale=$(find "$dist" -maxdepth 1 -name 'coterie-*' ! -name "*-${version}[-.]*" -print -quit)
+stale=$(find "$dist" -maxdepth 1 -name 'coterie[-_]*' ! -name "*-${version}[-.]*" -print -quit)
 [ -z "$stale" ] || fail "$stale is not of version $version: make dist"
 for part in "$@"; do
   began=$SECONDS

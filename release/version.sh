@@ -19,7 +19,7 @@ copies=(
   client/typescript/package.json "$npm_version"
   client/typescript/package-lock.json "$npm_version"
   examples/node/package-lock.json "$npm_version"
-  docs/install.md '(at version |coterie[-:@ ]|coterie-client-|coterie-sidecar |@v|--version |--tag v)'
+  docs/install.md '(at version |coterie[-:@ ]|coterie-client-|coterie_patroni-|coterie-sidecar |@v|--version |--tag v)'
   docs/releasing.md 'VERSION='
 )
 # Stored manifests of earlier releases keep their version.

@@ -146,7 +146,7 @@ jobs:
         with:
           name: dist
           path: all
-      - run: mkdir dist && cp all/*.whl "all/coterie-${GITHUB_REF_NAME#v}.tar.gz" dist
+      - run: mkdir dist && cp all/*.whl all/coterie{,_patroni}-"${GITHUB_REF_NAME#v}.tar.gz" dist
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   crates:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The Python SDK's sdist, and the wheel that is built from it.
+# The sdists of the Python SDK and of the store for Patroni, and the wheels that are built from them.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
 need_venv
@@ -9,4 +9,6 @@ if [ ! -x "$tools/bin/hatchling" ] || [ ! -x "$tools/bin/pyproject-build" ]; the
   python3 -m venv --clear "$tools"
   "$tools/bin/pip" install --quiet --disable-pip-version-check build hatchling
 fi
-log=$("$tools/bin/python" -m build --no-isolation --outdir "$dist" client/python 2>&1) || fail "$log"
+for package in client/python integrations/patroni; do
+  log=$("$tools/bin/python" -m build --no-isolation --outdir "$dist" "$package" 2>&1) || fail "$log"
+done

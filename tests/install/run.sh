@@ -8,7 +8,7 @@
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../../release/common.sh"
 
-short=(files installer macos archive python go java typescript crates image chart kind)
+short=(files installer macos archive python patroni go java typescript crates image chart kind)
 all=("${short[@]}" rust cargo-install krew kubernetes)
 # On arm64, the other cases run these programs.
 [ "$host_arch" = arm64 ] || all+=(arm64)

@@ -16,7 +16,7 @@ has_licence() { # has_licence ARCHIVE
 mapfile -t archives < <(find "$dist" -name '*-a??64.tar.gz')
 tar -xzf "$dist/coterie-$version-goproxy.tar.gz"
 tar -xzf "$dist/coterie-$version-maven.tar.gz"
-for package in "$dist"/*.{whl,crate,tgz} "${archives[@]}" "$dist/coterie-$version.tar.gz" coterie.dev/client/go/@v/*.zip \
+for package in "$dist"/*.{whl,crate,tgz} "${archives[@]}" "$dist"/coterie{,_patroni}-"$version.tar.gz" coterie.dev/client/go/@v/*.zip \
   dev/coterie/*/*/*.jar; do
   has_licence "$package"
 done
