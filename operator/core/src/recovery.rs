@@ -1,4 +1,4 @@
-//! The pure part of the Recovery controller: finds what is lost, builds the plan to confirm, and carries it out.
+//! The pure part of the Recovery controller: keeps a [`RecoveryPlan`] in the status, and carries it out once confirmed.
 //!
 //! ```text
 //!  NotNeeded ◀── every partition has a majority
@@ -10,9 +10,8 @@
 //! whatever happens in between. A plan that lapses, for example because a lost member returns, is never reused: a
 //! second loss would also discard the writes that were acknowledged in between.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use coterie_core::recovery::{LostQuorum, lost_partitions};
+pub use coterie_core::recovery_plan::ResumePartition;
+use coterie_core::recovery_plan::{NoPlan, PlannedPartition, RecoveryPlan, RecoveryProgress, list};
 /// The types of a survey.
 pub use coterie_core::{
     MemberName, NodeId, PartitionGroupName, PartitionId,
@@ -28,7 +27,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::cluster::configuration;
 use crate::cluster::observed::ObservedState;
 use crate::condition::{self, ConditionUpdate, Event};
-use crate::members;
 
 /// The actions to take before the status is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,19 +37,6 @@ pub struct RecoveryActions {
     pub lost: Vec<u64>,
     /// The partitions to resume.
     pub resume: Vec<ResumePartition>,
-}
-
-/// A partition that resumes without a majority.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResumePartition {
-    /// The partition's group.
-    pub partition_group: String,
-    /// The partition's number.
-    pub partition: u32,
-    /// The member whose replica the partition resumes from.
-    pub source: String,
-    /// The recovery number.
-    pub recovery: u64,
 }
 
 /// The inputs of a decision.
@@ -72,7 +57,8 @@ const HIBERNATED: &str = "the Cluster is hibernated, and its volumes are kept: s
 /// Returns the actions to take, and the status to write afterwards.
 pub fn decide(recovery: &Recovery, input: RecoveryInput<'_>, now: Timestamp) -> (RecoveryActions, RecoveryStatus) {
     let previous = recovery.status.clone().unwrap_or_default();
-    let (found, since) = (lost_partitions(input.surveys), planned_since(&previous, now));
+    let since = planned_since(&previous, now);
+    let others: Vec<RecoveryPlan> = input.others.iter().map(stored_plan).collect();
     let (actions, next) = match Reason::parse(&previous.phase) {
         Some(Reason::Recovered) => {
             (RecoveryActions::default(), StatusDraft::from_previous(&previous, Reason::Recovered))
@@ -82,8 +68,8 @@ pub fn decide(recovery: &Recovery, input: RecoveryInput<'_>, now: Timestamp) -> 
             (RecoveryActions::default(), StatusDraft { message: HIBERNATED.to_owned(), ..draft })
         }
         _ if input.is_hibernated => no_plan(Reason::Waiting, HIBERNATED),
-        Some(Reason::Recovering) => continue_recovery(&previous, &found, input),
-        _ => plan(recovery, &found, input, since),
+        Some(Reason::Recovering) => continue_recovery(&previous, &others, input),
+        _ => plan(recovery, &others, input, since),
     };
     let StatusDraft { phase, plan, lost, partitions, message } = next;
     let is_complete = [Reason::NotNeeded, Reason::Recovered].contains(&phase);
@@ -145,29 +131,22 @@ fn no_plan(phase: Reason, message: impl Into<String>) -> (RecoveryActions, Statu
 
 fn plan(
     recovery: &Recovery,
-    found: &[LostQuorum],
+    others: &[RecoveryPlan],
     input: RecoveryInput<'_>,
     since: Timestamp,
 ) -> (RecoveryActions, StatusDraft) {
-    let RecoveryInput { surveys, observed, others, .. } = input;
+    let RecoveryInput { surveys, observed, .. } = input;
     if surveys.is_empty() {
         let cause = "no member responds, so the surviving replicas are unknown: start a member with its volume, or create a new Cluster if no volume is left";
         return no_plan(Reason::Waiting, cause);
     }
-    if found.is_empty() {
-        let cause = "every partition has a majority of its members: there is nothing to recover";
-        return no_plan(Reason::NotNeeded, cause);
-    }
-    let ready: Vec<&LostQuorum> = found.iter().filter(|partition| partition.unreported.is_empty()).collect();
-    if ready.is_empty() {
-        let silent: BTreeSet<&str> = found.iter().flat_map(|it| &it.unreported).map(|member| member.as_str()).collect();
-        let names = silent.into_iter().collect::<Vec<_>>().join(", ");
-        let cause = format!("{names} responds but has not reported its replicas yet; see its logs");
-        return no_plan(Reason::Waiting, cause);
-    }
-    let lost: BTreeMap<NodeId, MemberName> = ready.iter().flat_map(|partition| partition.lost_voters.clone()).collect();
-    let responding: BTreeSet<&MemberName> = surveys.iter().map(|survey| &survey.member).collect();
-    let silent: BTreeSet<&MemberName> = lost.values().filter(|member| !responding.contains(member)).collect();
+    let plan = match RecoveryPlan::propose(surveys, others) {
+        Ok(plan) => plan,
+        Err(cause @ NoPlan::NotNeeded) => return no_plan(Reason::NotNeeded, cause.to_string()),
+        Err(cause @ NoPlan::Unreported(_)) => return no_plan(Reason::Waiting, cause.to_string()),
+    };
+
+    let silent = plan.silent_members(surveys);
     let running = |member: &&&MemberName| {
         observed.members().any(|(name, pod)| *name == member.0 && pod.is_sidecar_running && !pod.is_terminating)
     };
@@ -177,17 +156,18 @@ fn plan(
         );
         return no_plan(Reason::Waiting, cause);
     }
-    let members: Vec<LostMember> = lost
+
+    let members: Vec<LostMember> = plan
+        .lost
         .iter()
         .map(|(node, member)| LostMember { member: member.0.clone(), node_id: node.0.to_string() })
         .collect();
-    let partitions: Vec<LostPartition> = ready.iter().map(|found| partition(found, others)).collect();
+    let partitions: Vec<LostPartition> = plan.partitions.iter().map(partition_status).collect();
     // Survivors may keep writing votes, so the plan's name covers only the discarded members and each partition's
     // source replica.
-    let source: Vec<_> =
-        ready.iter().map(|it| (it.partition.to_string(), it.survivors.first().map(|(member, _)| member))).collect();
+    let source: Vec<_> = plan.partitions.iter().map(|it| (it.partition.to_string(), it.source())).collect();
     let name = configuration::hash(&format!("{members:?}{source:?}{}", since.as_second()));
-    let names = names(&members);
+    let names = list(plan.lost.values());
     let draft = |phase, message| StatusDraft {
         phase,
         plan: Some(name.clone()),
@@ -200,7 +180,7 @@ fn plan(
             Some(_) => "the plan has changed since it was confirmed: ",
             None => "",
         };
-        let in_memory = match ready.iter().any(|it| it.partition.group.is_system()) {
+        let in_memory = match plan.includes_management_group() {
             true => ", and in-memory partition groups restart empty",
             false => "",
         };
@@ -217,101 +197,79 @@ fn plan(
 
 fn continue_recovery(
     previous: &RecoveryStatus,
-    found: &[LostQuorum],
+    others: &[RecoveryPlan],
     input: RecoveryInput<'_>,
 ) -> (RecoveryActions, StatusDraft) {
-    let RecoveryInput { surveys, observed, others, .. } = input;
-    let lost: BTreeSet<NodeId> =
-        previous.lost.iter().filter_map(|lost| lost.node_id.parse().ok().map(NodeId)).collect();
-    let is_open = |planned: &&LostPartition| found.iter().any(|it| is_same(planned, it));
-    let actions = RecoveryActions {
-        discard: Vec::new(),
-        lost: lost.iter().map(|node| node.0).collect(),
-        resume: previous.partitions.iter().filter(is_open).filter_map(resume_request).collect(),
-    };
-    let mut draft = StatusDraft::from_previous(previous, Reason::Recovering);
-    for found in found.iter().filter(|found| found.unreported.is_empty()) {
-        let now = partition(found, others);
-        match draft.partitions.iter_mut().find(|planned| is_same(planned, found)) {
-            Some(planned) if planned.recovery == 0 && now.left.first() == planned.left.first() => {
-                planned.recovery = now.recovery;
-            }
-            Some(_) => {}
-            // The partition was unknown while the management group was down, and it lost only confirmed members.
-            None if found.lost_voters.keys().all(|node| lost.contains(node)) => draft.partitions.push(now),
-            None => {}
-        }
-    }
-    let names = names(&previous.lost);
-    let responds = |member: &str| surveys.iter().any(|survey| survey.member.as_str() == member);
-    let source = actions.resume.iter().find(|it| !responds(&it.source));
-    let without_replica = without_replica(surveys, observed);
-    let (phase, message) = match (source, &without_replica[..]) {
-        (Some(ResumePartition { partition_group, partition, source, .. }), _) => {
+    let RecoveryInput { surveys, observed, .. } = input;
+    let mut plan = stored_plan(previous);
+    let lost = plan.lost.keys().map(|node| node.0).collect();
+    let actions = RecoveryActions { discard: Vec::new(), lost, resume: plan.resumptions(surveys) };
+
+    let names = list(plan.lost.values());
+    let (phase, message) = match plan.progress(surveys, registered_partitions(observed)) {
+        RecoveryProgress::SourceSilent(ResumePartition { partition_group, partition, source, .. }) => {
             let cause = format!(
                 "{source} does not respond, and partition {partition} of {partition_group} must resume from its replica. If that member is lost too, create another Recovery"
             );
             (Reason::Recovering, cause)
         }
-        _ if !found.is_empty() || !observed.view.has_management_quorum() => {
+        RecoveryProgress::AwaitsReplacements => {
             (Reason::Recovering, format!("{names} are discarded and restart with empty volumes"))
         }
-        (None, []) => (Reason::Recovered, format!("the Cluster has resumed without the data of {names}")),
-        (None, without_replica) => {
-            let of = without_replica.join(", ");
+        RecoveryProgress::Recovered => {
+            (Reason::Recovered, format!("the Cluster has resumed without the data of {names}"))
+        }
+        RecoveryProgress::WithoutReplica(partitions) => {
+            let of = list(partitions);
             let fix = "If all of its members were lost, delete its PartitionGroup";
             (Reason::Recovering, format!("no member has a replica of {of} yet. {fix}"))
         }
     };
-    (actions, StatusDraft { phase, message, ..draft })
+
+    plan.extend(surveys, others);
+    let partitions = plan.partitions.iter().map(partition_status).collect();
+    (actions, StatusDraft { message, partitions, ..StatusDraft::from_previous(previous, phase) })
 }
 
-/// Returns the partitions of which no member reports an open replica.
-fn without_replica(surveys: &[MemberSurvey], observed: &ObservedState) -> Vec<String> {
-    let is_reported = |group: &str, index: u32| {
-        let mut replicas = surveys.iter().flat_map(|survey| &survey.replicas);
-        replicas.any(|replica| (replica.partition.group.as_str(), replica.partition.index) == (group, index))
+/// Returns the partitions that need a surviving replica, or `None` while the management group has no quorum.
+fn registered_partitions(observed: &ObservedState) -> Option<Vec<PartitionId>> {
+    // In-memory partitions restart empty.
+    let durable = observed.view.partitions().filter(|(_, _, state)| state.in_sync.is_empty());
+    let partitions = durable.map(|(group, index, _)| PartitionId { group: group.into(), index });
+    observed.view.has_management_quorum().then(|| partitions.collect())
+}
+
+fn stored_plan(status: &RecoveryStatus) -> RecoveryPlan {
+    let number = |number: i64| u64::try_from(number).unwrap_or_default();
+    let member = |lost: &LostMember| Some((NodeId(lost.node_id.parse().ok()?), MemberName(lost.member.clone())));
+    let survivor = |left: &LeftReplica| (MemberName(left.member.clone()), (number(left.term), number(left.index)));
+    let partition = |stored: &LostPartition| {
+        let index = u32::try_from(stored.partition).ok()?;
+        Some(PlannedPartition {
+            partition: PartitionId { group: stored.partition_group.as_str().into(), index },
+            survivors: stored.left.iter().map(survivor).collect(),
+            lost: stored.lost.iter().cloned().map(MemberName).collect(),
+            recovery: (stored.recovery > 0).then(|| number(stored.recovery)),
+        })
     };
-    let partitions = observed.view.partitions().filter(|(group, index, state)| {
-        // In-memory partitions restart empty.
-        *group != members::SYSTEM && state.in_sync.is_empty() && !is_reported(group, *index)
-    });
-    partitions.map(|(group, index, _)| format!("{group}/{index}")).collect()
+    RecoveryPlan {
+        lost: status.lost.iter().filter_map(member).collect(),
+        partitions: status.partitions.iter().filter_map(partition).collect(),
+    }
 }
 
-fn is_same(planned: &LostPartition, found: &LostQuorum) -> bool {
-    planned.partition_group == found.partition.group.0 && u32::try_from(planned.partition) == Ok(found.partition.index)
-}
-
-/// Returns the request that resumes a partition, or `None` while its recovery number is unknown.
-fn resume_request(partition: &LostPartition) -> Option<ResumePartition> {
-    Some(ResumePartition {
-        partition_group: partition.partition_group.clone(),
-        partition: u32::try_from(partition.partition).ok()?,
-        source: partition.left.first()?.member.clone(),
-        recovery: u64::try_from(partition.recovery).ok().filter(|recovery| *recovery > 0)?,
-    })
-}
-
-fn partition(found: &LostQuorum, others: &[RecoveryStatus]) -> LostPartition {
+fn partition_status(planned: &PlannedPartition) -> LostPartition {
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let left = found.survivors.iter().map(|(member, (term, index))| LeftReplica {
+    let left = planned.survivors.iter().map(|(member, (term, index))| LeftReplica {
         member: member.0.clone(),
         term: number(*term),
         index: number(*index),
     });
-    let given = others.iter().flat_map(|other| &other.partitions).filter(|other| is_same(other, found));
-    let given = given.map(|other| other.recovery).max().unwrap_or_default();
     LostPartition {
-        partition_group: found.partition.group.0.clone(),
-        partition: i32::try_from(found.partition.index).unwrap_or(i32::MAX),
+        partition_group: planned.partition.group.0.clone(),
+        partition: i32::try_from(planned.partition.index).unwrap_or(i32::MAX),
         left: left.collect(),
-        lost: found.lost_voters.values().map(|member| member.0.clone()).collect(),
-        recovery: found.recovery.map_or(0, |recovery| number(recovery).max(given + 1)),
+        lost: planned.lost.iter().map(|member| member.0.clone()).collect(),
+        recovery: planned.recovery.map_or(0, number),
     }
-}
-
-fn names(lost: &[LostMember]) -> String {
-    let names: Vec<&str> = lost.iter().map(|member| member.member.as_str()).collect();
-    names.join(", ")
 }

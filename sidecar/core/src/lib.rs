@@ -11,7 +11,7 @@
 //! | [`tenancy`] | the rules and the quota of a partition group |
 //! | [`placement`] | the members that host a partition's replicas |
 //! | [`primary_backup`] | the replication protocol of in-memory partitions |
-//! | [`recovery`] | the partitions that have lost their quorum |
+//! | [`recovery`], [`recovery_plan`] | the partitions that have lost their quorum |
 //! | [`slowness`] | the slow parts of members, and the members that should not lead |
 //! | [`timeline`] | the range of terms, tokens and revisions of a restored cluster |
 //! | [`capacity`] | the writes that a member rejects when memory or disk space runs short |
@@ -42,6 +42,7 @@ pub mod placement;
 pub mod primary_backup;
 pub mod quota;
 pub mod recovery;
+pub mod recovery_plan;
 pub mod registry;
 pub mod rights;
 pub mod routing;
