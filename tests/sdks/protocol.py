@@ -147,6 +147,12 @@ class Stream(Call[Json], Generic[E]):
         assert event, f"{self} has ended with {await self}"
         return event[0]
 
+    async def __aiter__(self) -> AsyncIterator[E]:
+        """Yields the events however long they take, and then raises the call's `Failure` if it has one."""
+        while event := await self._events.get():
+            yield event[0]
+        await self
+
     async def take(self, count: int) -> list[E]:
         return [await self.next() for _ in range(count)]
 
@@ -217,6 +223,7 @@ class Driver:
         self.held: dict[int, Callable[[], Call[None]]] = {}
         """What ends each client, member and guard that is still open, by its handle."""
         self.is_resetting = False
+        self.pid = process.pid
         self._process = process
         self._ids = itertools.count(1)
         self._calls: dict[int, Call[Any]] = {}
@@ -238,6 +245,12 @@ class Driver:
     def stream(self, call: str, convert: Callable[[Json], E], **arguments: Json) -> Stream[E]:
         self._send(sent := Stream(self, self._request(call, arguments), convert))
         return sent
+
+    def forget(self, *handles: int) -> None:
+        """Drops objects that have ended and that no call uses, so that a long run does not grow the driver."""
+        for handle in handles:
+            self.callbacks.pop(handle, None)
+            self.call("handle.forget", unchanged, handle=handle)
 
     def _request(self, call: str, arguments: dict[str, Json]) -> dict[str, Json]:
         given = {name: value for name, value in arguments.items() if value is not None}

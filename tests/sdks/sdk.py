@@ -70,6 +70,9 @@ class Client(Handle):
 
         return driver.call("client.connect", opened, endpoint=endpoint, timeout_ms=timeout_ms)
 
+    def close(self) -> Call[None]:
+        return self.driver.held.pop(self.names["client"])()
+
     def group(self, name: str) -> Group:
         return self._part(Group, group=name)
 

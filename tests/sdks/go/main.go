@@ -9,6 +9,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"sync"
 	"time"
 
 	coterie "coterie.dev/client/go"
@@ -32,7 +33,7 @@ func merge(tables ...table) table {
 func main() {
 	input := json.NewDecoder(os.Stdin)
 	input.DisallowUnknownFields()
-	cancellations := map[uint64]context.CancelFunc{}
+	var cancellations sync.Map
 	for {
 		var next request
 		if err := input.Decode(&next); errors.Is(err, io.EOF) {
@@ -42,12 +43,17 @@ func main() {
 		}
 
 		if next.Call == "cancel" {
-			cancellations[next.ID]()
+			if cancel, isRunning := cancellations.Load(next.ID); isRunning {
+				cancel.(context.CancelFunc)()
+			}
 			continue
 		}
 		ctx, cancel := context.WithCancel(context.Background())
-		cancellations[next.ID] = cancel
-		go respond(&call{request: next, ctx: ctx})
+		cancellations.Store(next.ID, cancel)
+		go func() {
+			respond(&call{request: next, ctx: ctx})
+			cancellations.Delete(next.ID)
+		}()
 	}
 }
 
@@ -100,6 +106,10 @@ var clientCalls = table{
 			return err
 		})
 		return result, err
+	},
+	"handle.forget": func(c *call) (any, error) {
+		objects.Delete(c.Handle)
+		return nil, nil
 	},
 	"callback.return": func(c *call) (any, error) {
 		find[chan request](c.Handle) <- c.request

@@ -4,9 +4,10 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
-import java.util.HashMap;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * The Java SDK's driver for the suite of all SDKs. It translates JSON lines to the SDK's public API, and decides
@@ -16,15 +17,15 @@ final class Driver {
   private Driver() {}
 
   public static void main(String[] arguments) throws IOException {
-    Map<Long, Request> requests = new HashMap<>();
+    Map<Long, Request> requests = new ConcurrentHashMap<>();
     var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     for (String line = input.readLine(); line != null; line = input.readLine()) {
       var request = new Request(Request.JSON.decode(line.getBytes(StandardCharsets.UTF_8)));
       if (request.call().equals("cancel")) {
-        requests.get(request.number("id")).cancel();
+        Optional.ofNullable(requests.get(request.number("id"))).ifPresent(Request::cancel);
       } else {
         requests.put(request.number("id"), request);
-        request.respond(Driver::run);
+        request.respond(Driver::run).whenComplete((result, error) -> requests.remove(request.number("id")));
       }
     }
   }
@@ -61,6 +62,10 @@ final class Driver {
       case "client.queues" -> request.each(request.client().catalog().queues(request.text("group"), ""),
           queue -> Map.of("name", queue.name(), "ready", queue.ready()));
       case "policy.run" -> request.policy().run(() -> attempt(request));
+      case "handle.forget" -> {
+        Request.forget(request.number("handle"));
+        yield null;
+      }
       case "callback.return" -> {
         request.<CompletableFuture<Request>>object("handle").complete(request);
         yield null;

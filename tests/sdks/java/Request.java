@@ -41,6 +41,10 @@ final class Request {
     return handle;
   }
 
+  static void forget(long handle) {
+    OBJECTS.remove(handle);
+  }
+
   /** Returns a mutable object of alternating names and values, which may be null. */
   static Map<String, Object> fields(Object... pairs) {
     Map<String, Object> fields = new HashMap<>();
@@ -140,7 +144,7 @@ final class Request {
   }
 
   /** Runs the call, which returns its result or a future of it. */
-  void respond(Function<Request, Object> call) {
+  CompletableFuture<?> respond(Function<Request, Object> call) {
     CompletableFuture<?> outcome;
     try {
       Object result = call.apply(this);
@@ -148,7 +152,7 @@ final class Request {
     } catch (RuntimeException error) {
       outcome = CompletableFuture.failedFuture(error);
     }
-    then(outcome, result -> result).whenComplete(
+    return then(outcome, result -> result).whenComplete(
         (result, error) -> send(error == null ? "result" : "error", error == null ? result : failure(error)));
   }
 

@@ -30,6 +30,8 @@ LINE_BYTES_MAX = 16 << 20
 objects: dict[int, Any] = {}
 blocks: dict[int, AbstractAsyncContextManager[object]] = {}
 """The open `async with` block of each member and guard, by its handle."""
+tasks: dict[int, asyncio.Task[Json]] = {}
+"""The running calls, by their ID."""
 handles = itertools.count(1)
 
 
@@ -68,6 +70,7 @@ class Call:
         return await outcome if inspect.isawaitable(outcome) else outcome
 
     def respond(self, task: asyncio.Task[Json]) -> None:
+        del tasks[self["id"]]
         if (error := Error("cancelled", "") if task.cancelled() else task.exception()) is None:
             self.send("result", task.result())
         else:
@@ -90,6 +93,9 @@ class Call:
     def callback_return(self) -> None:
         if not (answer := objects[self["handle"]]).cancelled():
             answer.set_result(self)
+
+    def handle_forget(self) -> None:
+        objects.pop(self["handle"], None)
 
     # The client.
 
@@ -686,14 +692,13 @@ async def main() -> None:
     lines = asyncio.StreamReader(limit=LINE_BYTES_MAX)
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
 
-    tasks: dict[int, asyncio.Task[Json]] = {}
     async for line in lines:
         call = Call(json.loads(line))
-        if call["call"] == "cancel":
-            tasks[call["id"]].cancel()
-        else:
+        if call["call"] != "cancel":
             tasks[call["id"]] = asyncio.create_task(call.run())
             tasks[call["id"]].add_done_callback(call.respond)
+        elif task := tasks.get(call["id"]):
+            task.cancel()
 
 
 if __name__ == "__main__":

@@ -64,11 +64,17 @@ export async function collect<T>(items: AsyncIterable<T>, convert = (item: T): u
   return all;
 }
 
-const objects: unknown[] = [];
+const objects = new Map<number, unknown>();
+let lastHandle = 0;
 
 /** Returns a new handle. */
 export function keep(object: unknown): number {
-  return objects.push(object);
+  objects.set(++lastHandle, object);
+  return lastHandle;
+}
+
+export function forget(handle: number): void {
+  objects.delete(handle);
 }
 
 export class Call extends AbortController {
@@ -81,7 +87,7 @@ export class Call extends AbortController {
   }
 
   object<T>(argument: "client" | "handle" | "fence" = "handle"): T {
-    return objects[this.args[argument] - 1] as T;
+    return objects.get(this.args[argument]) as T;
   }
 
   /** Returns the signal, and those of these arguments that the request has. */

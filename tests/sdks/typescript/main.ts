@@ -2,7 +2,7 @@
 // nothing. docs/design/sdk-authors.md has the protocol.
 import { createInterface } from "node:readline";
 import { Client, CoterieError, retry } from "@coterie/client";
-import { type Arguments, Call, type Calls, failure, keep, parse, pick } from "./call";
+import { type Arguments, Call, type Calls, failure, forget, keep, parse, pick } from "./call";
 import { groups } from "./groups";
 import { locks } from "./locks";
 import { maps } from "./maps";
@@ -18,6 +18,7 @@ const calls: Calls = {
   "client.connect": (_, args) => keep(new Client(args.endpoint, pick(args, "timeoutMs"))),
   "client.status": (call) => call.client.status(call.options()),
   "client.close": (call) => call.object<Client>().close(),
+  "handle.forget": (_, args) => forget(args.handle),
   "callback.return": (call, args) => call.object<(answer: Arguments) => void>()(args),
   "policy.run": (call, args) => {
     const attempt = async (): Promise<unknown> => {

@@ -60,10 +60,14 @@ impl Call {
         self.find(self.request.handle)
     }
 
+    pub(crate) fn forget(&self) {
+        self.objects().remove(&self.request.handle);
+    }
+
     /// Removes the call's object, for a method that consumes it.
     pub(crate) fn take<T: Any + Send + Sync>(&self) -> Result<T, Error> {
         let object = self.object()?;
-        self.objects().remove(&self.request.handle);
+        self.forget();
         Arc::into_inner(object).ok_or_else(|| rejection("handle_in_use"))
     }
 

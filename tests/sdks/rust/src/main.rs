@@ -10,7 +10,7 @@ mod request;
 mod shards;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use coterie_client::{Client, ClientOptions, Error, ListOptions, Refusal, RequestId, Retry};
@@ -25,14 +25,16 @@ fn main() -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let objects = Arc::new(Objects::default());
 
-    let mut cancellations: HashMap<u64, CancellationToken> = HashMap::new();
+    let mut running: HashMap<u64, Weak<Call>> = HashMap::new();
     for line in std::io::stdin().lines() {
         let request: Request = serde_json::from_str(&line?)?;
-        let cancelled = cancellations.entry(request.id).or_default().clone();
-        if request.call == "cancel" {
-            cancelled.cancel();
-        } else {
-            runtime.spawn(respond(Arc::new(Call { request, cancelled, objects: objects.clone() })));
+        running.retain(|_, call| call.strong_count() > 0);
+        if request.call != "cancel" {
+            let call = Arc::new(Call { request, cancelled: CancellationToken::new(), objects: objects.clone() });
+            running.insert(call.request.id, Arc::downgrade(&call));
+            runtime.spawn(respond(call));
+        } else if let Some(call) = running.get(&request.id).and_then(Weak::upgrade) {
+            call.cancelled.cancel();
         }
     }
     runtime.shutdown_background();
@@ -93,6 +95,10 @@ async fn run(call: &Arc<Call>) -> Outcome {
                 if answer.code.is_empty() { Ok(answer.result.clone()) } else { Err(sdk_error(answer)) }
             };
             request.retry.clone().unwrap_or_default().policy().run(attempt).await?
+        }
+        "handle.forget" => {
+            call.forget();
+            Value::Null
         }
         "callback.return" => {
             let _ = call.take::<Callback>()?.send(request.clone());
