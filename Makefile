@@ -68,7 +68,7 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 
 .PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
-	patroni test-patroni test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
+	patroni test-patroni soak test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
 MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
@@ -238,6 +238,13 @@ patroni: needs-cargo needs-python ## run three members, three client sidecars, a
 test-patroni: needs-cargo needs-python ## Patroni through 30 faults, on Coterie and on etcd: make test-patroni SEED=7, or SHORT=yes
 	$(BUILD)
 	tests/patroni/test.sh $(if $(filter yes,$(SHORT)),--short) $(if $(SEED),--seed "$(SEED)")
+
+soak: needs-sdks $(lastword $(RELEASED_SIDECARS)) ## Patroni and workers in all languages through 90 minutes of faults: make soak MINUTES=10 SEED=7
+	tests/soak/test.sh
+	$(if $(SIDECAR),,$(CARGO) build --release --package coterie-sidecar)
+	$(BUILD)
+	tests/soak/python.sh -m soak --build-drivers --released $(lastword $(RELEASED_SIDECARS)) \
+		$(if $(MINUTES),--minutes "$(MINUTES)") $(if $(SEED),--seed "$(SEED)") $(if $(SIDECAR),--sidecar "$(SIDECAR)")
 
 test-controller: needs-cargo needs-go ## the linter and the unit tests of the sharded Kubernetes controller
 	$(BUILD)

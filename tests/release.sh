@@ -36,6 +36,7 @@ all_suites() { # all_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
     $1 "test-upgrade $commit" make test-upgrade "RELEASED=$commit" KUBERNETES=no
   done
   $1 test-patroni make test-patroni "SEED=$seed"
+  $1 soak make soak "SEED=$seed"
   $1 'unused names' make bench-fleet FLEET=unused-names
   for target in chaos test-install bench-failover; do $1 "$target" as_root make "$target"; done
   $1 e2e-all as_root make e2e-all "E2E_FLAGS=--resume $directory/scenarios"
