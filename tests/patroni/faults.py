@@ -12,10 +12,12 @@ from pathlib import Path
 from random import Random
 from threading import Event
 
+from pod import PATIENCE
+
 from history import FaultWindow, Insert
 from inserter import Inserter, create_table, stored_rows
 from nodes import LOOP_WAIT, TTL, PatroniCluster, Roles, patroni_cluster
-from processes import Victim
+from processes import Daemon, Victim
 from stores import DOWN_SECONDS, Store
 
 SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "stop": signal.SIGTERM}
@@ -94,6 +96,11 @@ def inject(fault: Fault, cluster: PatroniCluster, store: Store, chance: Random) 
     victims = find_victims(cluster, roles, store, chance)[fault.target]
     for victim in victims:
         victim.send(SIGNALS[fault.action])
+
+    # `coterie up` counts from a process's exit, so all do. After SIGTERM, etcd stays in its quorum for some seconds.
+    for victim in victims:
+        if fault.action == "stop" and isinstance(victim, Daemon):
+            victim.process.wait(PATIENCE)
     time.sleep(fault.seconds())
 
     for victim in victims:

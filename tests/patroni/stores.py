@@ -17,11 +17,13 @@ from threading import Thread
 from typing import Any
 
 from coterie import sync
-from local_cluster import local_cluster
+from local_cluster import PROGRAMS, local_cluster
 from pod import HOST, reserved_port, wait_until
 
-from nodes import LOOP_WAIT, RETRY_TIMEOUT
+from nodes import LOOP_WAIT, RETRY_TIMEOUT, ROOT
 from processes import Daemon, Victim
+
+SIDECAR = ROOT / (os.environ.get("COTERIE_SIDECAR") or PROGRAMS / "coterie-sidecar")
 
 DOWN_SECONDS = LOOP_WAIT + RETRY_TIMEOUT + 2
 """How long a process of the store stays down. A primary that depended on it would demote in this time."""
@@ -66,7 +68,8 @@ def coterie_leader(endpoint: str) -> str | None:
 
 @contextmanager
 def coterie_store(logs: Path) -> Iterator[Store]:
-    with local_cluster("--clients=3", f"--restart-delay={DOWN_SECONDS}s", f"--dir={logs / 'store'}") as cluster:
+    options = ["--clients=3", f"--restart-delay={DOWN_SECONDS}s", f"--dir={logs / 'store'}"]
+    with local_cluster(*options, sidecar=SIDECAR) as cluster:
         processes = {each["name"]: SupervisedSidecar(each["pid"]) for each in cluster.sidecars}
         members, clients = cluster.sidecars[:3], cluster.sidecars[3:]
 

@@ -8,14 +8,14 @@ import pytest
 from faults import FAULTS, Fault, Target, run_faults
 from history import around, has_promotion, longest_gap, lost_rows, needless_failovers, overlapping_primaries
 from nodes import log_directory
-from stores import coterie_store, etcd_store
+from stores import SIDECAR, coterie_store, etcd_store
 
 
 def run_side_by_side(stores, faults, seed):
     cancelled = Event()
 
     def run(name):
-        logs = log_directory(name)
+        logs = log_directory(f"{name}-{len(faults)}-faults")
         with stores[name](logs) as store:
             return run_faults(store, faults, seed, logs, cancelled)
 
@@ -57,7 +57,7 @@ def test_faults_lose_no_row_and_make_no_second_primary(pytestconfig, capsys):
         faults = [Fault("kill", Target.RAFT_LEADER), Fault("stop", Target.PRIMARY_PATRONI)]
 
     with capsys.disabled():
-        print(f"\n{len(faults)} faults with seed {seed}")
+        print(f"\n{len(faults)} faults with seed {seed}, on {SIDECAR}")
         runs = run_side_by_side(stores, faults, seed)
         print_table(runs, faults)
 
