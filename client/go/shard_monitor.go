@@ -240,7 +240,10 @@ func (o *ownedShards) release(shard *ownership, by instant, after *shardPeriod) 
 
 	member.tasks.Go(func() {
 		if after != nil && after.ownership == shard {
+			// The sidecar reports the loss only as it lets the next owner start.
+			overdue := time.AfterFunc(by.remaining(), func() { after.expire(ownershipEnded("the release timeout has passed")) })
 			waitFor(member.lifetime, after.returned)
+			overdue.Stop()
 		}
 		o.mu.Lock()
 		shard.hasEnded = true

@@ -62,9 +62,9 @@ func (s *Shard) Ready() {
 // TryRun calls f as part of this run of the shard's work, and reports whether it did. Use it for requests that arrive
 // in other goroutines, as from a work queue or an HTTP server. It returns false once the run is cancelled or has returned.
 //
-// As for a [ShardHandler], a release waits for f, up to the group's release timeout, and does not cancel it. The context of
-// f derives from ctx. It also ends when f returns, when the shard is lost or cannot be confirmed, and 5 s after the work
-// has failed. A panic of f reaches the caller.
+// A release waits for f. The context of f derives from ctx. It also ends when f returns, when a release has waited for
+// the group's release timeout, when the shard is lost or cannot be confirmed, and 5 s after the work has failed.
+// A panic of f reaches the caller.
 func (s *Shard) TryRun(ctx context.Context, f func(ctx context.Context)) bool {
 	if !s.admitCall() {
 		return false
@@ -73,7 +73,7 @@ func (s *Shard) TryRun(ctx context.Context, f func(ctx context.Context)) bool {
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(s.period.held, func() { cancel(context.Cause(s.period.held)) })
+	stop := context.AfterFunc(s.period.promised, func() { cancel(context.Cause(s.period.promised)) })
 	defer stop()
 
 	f(ctx)
@@ -102,6 +102,8 @@ type shardPeriod struct {
 	*ownership
 	held, working context.Context // of the handlers, and of the work
 	abort, stop   context.CancelCauseFunc
+	promised      context.Context // of TryRun: held, until a release is overdue
+	expire        context.CancelCauseFunc
 	handlers      waitGroup
 	returned      chan struct{} // closed when the work and the handlers have returned
 	run           *Shard        // the latest, or nil; the mutex of the owned shards guards it
@@ -111,6 +113,7 @@ func (r *shardRunner) start(shard *ownership) *shardPeriod {
 	period := &shardPeriod{ownership: shard, returned: make(chan struct{})}
 	period.held, period.abort = context.WithCancelCause(r.values)
 	period.working, period.stop = context.WithCancelCause(period.held)
+	period.promised, period.expire = context.WithCancelCause(period.held)
 	earlier := r.latest[shard.index]
 
 	r.runs.Go(func() {

@@ -3,8 +3,10 @@ package coterie
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -148,6 +150,31 @@ func TestTheLossOfAShardCancelsTryRun(t *testing.T) {
 	})
 
 	if !errors.Is(cause, ErrOwnershipEnded) {
+		t.Errorf("the cause is %v", cause)
+	}
+}
+
+func TestTheReleaseTimeoutCancelsTryRunBeforeTheShardIsLost(t *testing.T) {
+	group, timeout := dial(t, 0).Group(name(t)), 100*time.Millisecond
+	started := make(chan shardCall, 1)
+	running, stop := context.WithCancel(within(t))
+	defer stop()
+	untilTheTestEnds(t, func(context.Context) error {
+		return group.OwnShards(running, 1, ShardOptions{}, func(ctx context.Context, shard *Shard) error {
+			return reportCall(ctx, shard, started)
+		})
+	})
+	run := awaitItem(t, started)
+	must(t, errorOf(group.Configure(within(t), GroupConfig{ReleaseTimeout: &timeout})))
+
+	var cause error
+	run.shard.TryRun(context.Background(), func(ctx context.Context) {
+		stop()
+		awaitClosed(t, "the function's context ends", ctx.Done())
+		cause = context.Cause(ctx)
+	})
+
+	if !errors.Is(cause, ErrOwnershipEnded) || !strings.Contains(cause.Error(), "release timeout") {
 		t.Errorf("the cause is %v", cause)
 	}
 }
