@@ -25,6 +25,7 @@ spec:
               required: [recipient]
               properties:
                 recipient: {type: string}
+                workSeconds: {type: integer, format: int32, minimum: 0, maximum: 3600}
             status:
               type: object
               properties:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -29,6 +30,9 @@ func (r *GreetingReconciler) Reconcile(ctx context.Context, request ctrl.Request
 	if err := r.APIReader.Get(ctx, request.NamespacedName, &greeting); err != nil || greeting.isReconciled() {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
+	if err := work(ctx, greeting.Spec.WorkSeconds); err != nil {
+		return ctrl.Result{}, err
+	}
 	// The shard is held after the read, so any write of a later owner makes the update conflict.
 	if !sharding.FromContext(ctx).IsHeld() {
 		return ctrl.Result{}, coterie.ErrOwnershipEnded
@@ -41,4 +45,15 @@ func (r *GreetingReconciler) Reconcile(ctx context.Context, request ctrl.Request
 		ObservedGeneration: greeting.Generation,
 	}
 	return ctrl.Result{}, client.IgnoreNotFound(r.Client.Status().Update(ctx, &greeting))
+}
+
+// work stands for the slow part of a real reconcile, which must end when ctx does.
+func work(ctx context.Context, seconds int32) error {
+	ctrl.LoggerFrom(ctx).V(1).Info("working", "seconds", seconds)
+	select {
+	case <-time.After(time.Duration(seconds) * time.Second):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }

@@ -18,6 +18,8 @@ type Greeting struct {
 // GreetingSpec says whom to greet.
 type GreetingSpec struct {
 	Recipient string `json:"recipient"`
+	// WorkSeconds makes a reconcile slow, so that you can watch a shard move in the middle of one.
+	WorkSeconds int32 `json:"workSeconds,omitzero"`
 }
 
 // GreetingStatus holds the message, and the pod that wrote it.

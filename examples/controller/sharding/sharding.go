@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
@@ -22,49 +24,59 @@ import (
 	coterie "coterie.dev/client/go"
 )
 
-// shardField names the cache's index of objects by shard.
-const shardField = "coterie.shard"
+// startRequest has a name that no object can have. Its arrival shows that the controller's workers run, for which
+// controller-runtime has no hook. A replica that took shards earlier would keep them from replicas that can work.
+var startRequest = reconcile.Request{NamespacedName: client.ObjectKey{Name: "sharding/start"}}
+
+type requestQueue = workqueue.TypedRateLimitingInterface[reconcile.Request]
 
 // Shards owns this replica's shards of one kind of object, for one controller.
 type Shards struct {
 	group     *coterie.Group
+	name      string // of the cache's index by shard, and of the readiness check
 	cache     client.Reader
 	emptyList client.ObjectList
 
-	latest  []atomic.Pointer[coterie.Shard] // each shard's latest ownership, which may have ended
-	gained  chan event.GenericEvent
-	started atomic.Bool
+	latest    []atomic.Pointer[coterie.Shard] // each shard's latest ownership, which may have ended
+	queue     requestQueue                    // set before started is closed
+	started   chan struct{}                   // closed when startRequest arrives
+	startOnce sync.Once
 }
 
 // Add makes the manager own some of the group's count shards. The empty object and list name the kind.
+// The replica is unready and takes no shards until a controller runs with [Shards.Source] and [Shards.Reconciler].
 func Add(
 	ctx context.Context, mgr manager.Manager, group *coterie.Group, count int, object client.Object, list client.ObjectList,
 ) (*Shards, error) {
-	s := newShards(group, count, mgr.GetCache(), list)
+	s := &Shards{
+		group: group, name: "shards-" + group.Name(), cache: mgr.GetCache(), emptyList: list,
+		latest: make([]atomic.Pointer[coterie.Shard], count), started: make(chan struct{}),
+	}
 
-	// The index also creates the informer, so the manager fills the cache before it calls Start.
-	if err := mgr.GetFieldIndexer().IndexField(ctx, object, shardField, s.indexValues); err != nil {
+	if err := mgr.GetFieldIndexer().IndexField(ctx, object, s.name, s.indexValues); err != nil {
 		return nil, fmt.Errorf("index %T by shard: %w", object, err)
 	}
-	return s, errors.Join(mgr.Add(s), mgr.AddReadyzCheck("shards-"+group.Name(), s.checkStarted))
-}
-
-func newShards(group *coterie.Group, count int, cache client.Reader, list client.ObjectList) *Shards {
-	return &Shards{
-		group: group, cache: cache, emptyList: list,
-		latest: make([]atomic.Pointer[coterie.Shard], count), gained: make(chan event.GenericEvent),
-	}
+	return s, errors.Join(mgr.Add(s), mgr.AddReadyzCheck(s.name, s.checkStarted))
 }
 
 // Source enqueues the objects of each shard that this replica gains.
 func (s *Shards) Source() source.Source {
-	return source.Channel(s.gained, &handler.EnqueueRequestForObject{})
+	return source.Func(func(_ context.Context, queue requestQueue) error {
+		s.queue = queue
+		queue.Add(startRequest)
+		return nil
+	})
 }
 
 // Reconciler calls inner for the objects of owned shards, and drops other requests. A shard's release waits for inner,
 // and its loss cancels inner's context.
 func (s *Shards) Reconciler(inner reconcile.Reconciler) reconcile.Reconciler {
 	return reconcile.Func(func(ctx context.Context, request reconcile.Request) (result reconcile.Result, err error) {
+		if request == startRequest {
+			s.startOnce.Do(func() { close(s.started) })
+			return result, nil
+		}
+
 		shard := s.latest[s.shardOf(request.NamespacedName)].Load()
 		if shard == nil {
 			return result, nil
@@ -83,8 +95,12 @@ func (s *Shards) Reconciler(inner reconcile.Reconciler) reconcile.Reconciler {
 
 // Start owns shards until ctx ends, and then hands them over. The manager calls it.
 func (s *Shards) Start(ctx context.Context) error {
-	s.started.Store(true)
-	return s.group.OwnShards(ctx, len(s.latest), coterie.ShardOptions{}, s.own)
+	select {
+	case <-s.started:
+		return s.group.OwnShards(ctx, len(s.latest), coterie.ShardOptions{}, s.own)
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // NeedLeaderElection returns false. The manager therefore stops s before it cancels the controllers' reconciles.
@@ -104,17 +120,15 @@ func (s *Shards) own(ctx context.Context, shard *coterie.Shard) error {
 
 func (s *Shards) enqueue(ctx context.Context, shard int) error {
 	list := s.emptyList.DeepCopyObject().(client.ObjectList)
-	if err := s.cache.List(ctx, list, client.MatchingFields{shardField: strconv.Itoa(shard)}); err != nil {
+	if err := s.cache.List(ctx, list, client.MatchingFields{s.name: strconv.Itoa(shard)}); err != nil {
 		return err
 	}
 
+	// As part of an initial list, the objects have a low priority, and do not delay the changes in other shards.
+	var enqueuer handler.EnqueueRequestForObject
 	return meta.EachListItem(list, func(object runtime.Object) error {
-		select {
-		case s.gained <- event.GenericEvent{Object: object.(client.Object)}:
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		enqueuer.Create(ctx, event.CreateEvent{Object: object.(client.Object), IsInInitialList: true}, s.queue)
+		return nil
 	})
 }
 
@@ -127,8 +141,10 @@ func (s *Shards) indexValues(object client.Object) []string {
 }
 
 func (s *Shards) checkStarted(*http.Request) error {
-	if !s.started.Load() {
-		return errors.New("the cache has not synced")
+	select {
+	case <-s.started:
+		return nil
+	default:
+		return errors.New("the controller has not started: it needs synced caches, Shards.Source, Shards.Reconciler and no leader election")
 	}
-	return nil
 }

@@ -3,13 +3,12 @@
 mod history;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -31,10 +30,10 @@ use history::History;
 pub(super) const SHARDED_CONTROLLER: Scenario = scenario(
     "sharded_controller",
     false,
-    540,
+    600,
     Needs::Nodes,
     sharded_controller,
-    "three replicas of a controller reconcile 1,000 changing objects through a rollout and a kill, and never overlap",
+    "three replicas of a controller reconcile 1,000 changing objects through a rollout, a kill and a pause, without overlap",
 );
 
 /// The name of the Deployment, and of its group.
@@ -45,25 +44,28 @@ const OBJECTS: usize = 1_000;
 /// The load changes so many objects, and then pauses.
 const BATCH: usize = 50;
 const BATCH_PAUSE: Duration = Duration::from_millis(500);
-const TIMEOUT: Duration = seconds(180);
+/// The work of a reconcile that a hand-over must wait for, and a release timeout that allows for it.
+const SLOW_WORK_S: u64 = 5;
+const RELEASE_TIMEOUT_MS: u64 = 20_000;
+/// The work of a reconcile that only a fault ends.
+const ENDLESS_WORK_S: u64 = 3_600;
+const TIMEOUT: Duration = seconds(300);
 
 fn sharded_controller(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     deploy(context)?;
     let mut replicas = Replicas::observe(context)?;
-    change(kube, 0..OBJECTS)?;
+    change(kube, 0..OBJECTS, 0)?;
     let old = replicas.wait_balanced(&[])?;
     replicas.check("the start")?;
 
-    let pods = while_changing(kube, OBJECTS, || {
-        kube.run(&["rollout", "restart", "deployment", APPLICATION])?;
-        replicas.wait_balanced(&old)
-    })?;
-    replicas.check("a rollout")?;
-
+    let pods = roll_out(&mut replicas, &old)?;
     kill(&mut replicas, &pods[0])?;
-    replicas.check("a kill")?;
-    while_changing(kube, BATCH, || replicas.wait_balanced(&pods[..1]))?;
+    // A rebalance must not take the next endless reconcile to another pod.
+    replicas.wait_balanced(&pods[..1])?;
+    pause(&mut replicas, &pods[1])?;
+
+    while_changing(kube, BATCH, || replicas.wait_balanced(&[]))?;
     replicas.check("the rebalance")?;
     let writers = replicas.history.writers();
     ensure!(pods.iter().all(|pod| writers.contains(pod.name.as_str())), "only {writers:?} have written a status");
@@ -97,50 +99,98 @@ fn deploy(context: &Context<'_>) -> Result<()> {
     context.kube.run(&["delete", GREETINGS, "world"]).map(drop)
 }
 
-/// Stops a replica under load, and then kills it. The stop gives its reconciles a known end. The changes that it misses
-/// are the last, so only a successor that enqueues its new shards reconciles them.
+/// Replaces all pods under load. Quick reconciles seldom meet a hand-over, so each old pod also repeats a slow one.
+fn roll_out(replicas: &mut Replicas<'_>, old: &[Pod]) -> Result<Vec<Pod>> {
+    let kube = &replicas.context.kube;
+    let config = json!({"config": {"release_timeout_ms": RELEASE_TIMEOUT_MS}});
+    replicas.api.request("PATCH", &format!("/v1/groups/{APPLICATION}"), Some(&config))?.ok()?;
+    let slow = old.iter().map(|pod| replicas.object_of(pod)).collect::<Result<Vec<_>>>()?;
+
+    let change_slow = |_| change(kube, slow.iter().copied(), SLOW_WORK_S);
+    let restart = || {
+        kube.run(&["rollout", "restart", "deployment", APPLICATION])?;
+        replicas.wait_balanced(old)
+    };
+    let pods = while_changing(kube, OBJECTS, || while_repeating(change_slow, 1, restart))?;
+    replicas.check("a rollout")?;
+
+    ensure!(replicas.history.drained() > 0, "no stopping replica has completed a running reconcile");
+    Ok(pods)
+}
+
+/// Kills a replica inside a reconcile.
 fn kill(replicas: &mut Replicas<'_>, pod: &Pod) -> Result<()> {
-    let Context { kube, environment, .. } = replicas.context;
-    let application = container(kube, &pod.name, CONTAINER)?;
-    let kill = environment.kill_container(&pod.node, &application)?;
+    let application = freeze(replicas, pod)?;
+    replicas.context.environment.kill_container(&pod.node, &application)?.send()?;
+    replicas.check("a kill")?;
 
-    while_changing(kube, BATCH, || {
-        let before = replicas.history.len();
-        poll::until("the load to arrive", TIMEOUT, || {
-            ensure!(replicas.read_logs()?.len() > before, "no reconcile has started");
-            Ok(())
-        })?;
-        environment.signal_container(&pod.node, &application, "STOP")?;
-        replicas.history.record_kill(&pod.name, Timestamp::now());
+    let killed = replicas.history.with_work(&pod.name, ENDLESS_WORK_S)?;
+    ensure!(killed.finished.is_none(), "the kill has missed the reconcile: {killed:?}");
+    Ok(())
+}
+
+/// Pauses a replica inside a reconcile, until the others have done its work.
+fn pause(replicas: &mut Replicas<'_>, pod: &Pod) -> Result<()> {
+    let application = freeze(replicas, pod)?;
+    replicas.check("a pause")?;
+    replicas.context.environment.signal_container(&pod.node, &application, "CONT")?;
+
+    poll::until("the paused reconcile to end without a write", TIMEOUT, || {
+        let paused = replicas.read_logs()?.with_work(&pod.name, ENDLESS_WORK_S)?;
+        ensure!(paused.finished.is_some() && paused.generation.is_none(), "it is {paused:?}");
         Ok(())
-    })?;
+    })
+}
 
-    change(kube, 0..BATCH)?;
-    kill.send()
+/// Stops a replica's process inside a reconcile, and returns its container. The changes that the replica misses are
+/// the last, so only a successor that enqueues its new shards reconciles them.
+fn freeze(replicas: &mut Replicas<'_>, pod: &Pod) -> Result<String> {
+    let Context { kube, environment, .. } = replicas.context;
+    change(kube, [replicas.object_of(pod)?], ENDLESS_WORK_S)?;
+    poll::until("the work to start", TIMEOUT, || replicas.read_logs()?.with_work(&pod.name, ENDLESS_WORK_S).map(drop))?;
+
+    let application = container(kube, &pod.name, CONTAINER)?;
+    environment.signal_container(&pod.node, &application, "STOP")?;
+    replicas.history.record_freeze(&pod.name, Timestamp::now());
+
+    change(kube, 0..BATCH, 0)?;
+    Ok(application)
 }
 
 /// Creates these objects, or gives them a new spec.
-fn change(kube: &Kubectl, indexes: Range<usize>) -> Result<()> {
+fn change(kube: &Kubectl, indexes: impl IntoIterator<Item = usize>, work_s: u64) -> Result<()> {
     let greeting = |index| {
         json!({
             "apiVersion": "example.com/v1", "kind": "Greeting", "metadata": {"name": format!("guest-{index}")},
-            "spec": {"recipient": format!("guest of {}", Timestamp::now())},
+            "spec": {"recipient": format!("guest of {}", Timestamp::now()), "workSeconds": work_s},
         })
         .to_string()
     };
-    kube.apply(&indexes.map(greeting).collect::<Vec<_>>().join("\n")).map(drop)
+    kube.apply(&indexes.into_iter().map(greeting).collect::<Vec<_>>().join("\n")).map(drop)
 }
 
 /// Changes all objects in turn until `step` has returned, and at least `changes_min` have changed.
 fn while_changing<T>(kube: &Kubectl, changes_min: usize, step: impl FnOnce() -> Result<T>) -> Result<T> {
+    let change_batch = |round| {
+        let first = round * BATCH % OBJECTS;
+        change(kube, first..first + BATCH, 0)
+    };
+    while_repeating(change_batch, changes_min / BATCH, step)
+}
+
+/// Calls `load` with the number of the round until `step` has returned, and at least `rounds_min` times.
+fn while_repeating<T>(
+    load: impl Fn(usize) -> Result<()> + Send,
+    rounds_min: usize,
+    step: impl FnOnce() -> Result<T>,
+) -> Result<T> {
     std::thread::scope(|scope| {
         let (running, ended) = channel::<()>();
         let load = scope.spawn(move || {
-            let mut changes = 0;
-            while ended.recv_timeout(BATCH_PAUSE) == Err(RecvTimeoutError::Timeout) || changes < changes_min {
-                let first = changes % OBJECTS;
-                change(kube, first..first + BATCH)?;
-                changes += BATCH;
+            let mut round = 0;
+            while ended.recv_timeout(BATCH_PAUSE) == Err(RecvTimeoutError::Timeout) || round < rounds_min {
+                load(round)?;
+                round += 1;
             }
             anyhow::Ok(())
         });
@@ -170,6 +220,20 @@ impl<'a> Replicas<'a> {
             self.history.record_line(&pod, &line);
         }
         Ok(&self.history)
+    }
+
+    /// Returns the index of an object of the first batch that the pod owns.
+    fn object_of(&self, pod: &Pod) -> Result<usize> {
+        let namespace = self.context.kube.namespace();
+        for index in 0..BATCH {
+            let path = format!("/v1/groups/{APPLICATION}/shards?key={namespace}/guest-{index}");
+            let shards = self.api.request("GET", &path, None)?.ok()?;
+            let mut members = shards["members"].as_array().into_iter().flatten();
+            if members.any(|member| member["id"] == shards["owners"][0]["member"] && member["sidecar"] == pod.name) {
+                return Ok(index);
+            }
+        }
+        bail!("{} owns none of the first {BATCH} objects", pod.name)
     }
 
     /// Waits until no container of `old` is left, and all replicas own equally many shards and have logged a reconcile.
@@ -206,6 +270,7 @@ impl<'a> Replicas<'a> {
 
         let history = &self.history;
         ensure!(history.overlap().is_none(), "two replicas reconciled at once: {:?}", history.overlap());
+        history.check_tokens()?;
         self.context.measured(format!("after {after}: {generations} generations, {history}, no overlap"));
         Ok(())
     }
