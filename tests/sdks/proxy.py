@@ -29,6 +29,9 @@ class Proxy:
         self._server.close()
         self.cut()
 
+    async def has_connections(self) -> bool:
+        return bool(self._open)
+
     def hold_responses(self) -> None:
         """Holds back what the sidecar sends. A cut then loses it."""
         self._responses_pass.clear()

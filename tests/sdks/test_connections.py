@@ -8,7 +8,7 @@ import pytest
 from coterie.testing import Sidecar
 
 from languages import BIN
-from protocol import Like, fails
+from protocol import Like, fails, until
 from sdk import Client
 from world import World
 
@@ -31,6 +31,15 @@ async def test_every_token_that_a_sidecar_accepts_is_sent(world: World, monkeypa
 
 async def test_the_status_names_the_sidecar_and_its_state(world: World, here: Client) -> None:
     assert await here.status() == Like(member=world.sidecars[0].name, state="running")
+
+
+async def test_a_closed_client_leaves_no_connection_open(world: World, name: str) -> None:
+    client, proxy = await world.proxied()
+    await client.map(name).put("key")
+    assert await proxy.has_connections()
+
+    await client.close()
+    await until(proxy.has_connections, False)
 
 
 @pytest.mark.parametrize(("count", "events"), [(100, 25), (1_200, 2)])

@@ -88,6 +88,13 @@ struct Inner {
     _driver: AbortOnDropHandle<()>,
 }
 
+impl Drop for Inner {
+    fn drop(&mut self) {
+        // The connection owns the request side of the stream, and stays open until that side ends.
+        self.shared.on_broken("the client has shut down", None);
+    }
+}
+
 /// The in-flight limit that an operation counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OperationClass {

@@ -160,6 +160,7 @@ impl StreamState {
             let rejected = rejection.clone().map(|failure| (Response::Failure(failure), 0));
             let _ = pending.sender.send(rejected.ok_or_else(|| StreamBroken(reason.to_owned())));
         }
+        self.wake(state);
     }
 
     fn wake(&self, mut state: MutexGuard<'_, OperationTable>) {
