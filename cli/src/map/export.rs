@@ -72,8 +72,10 @@ pub(super) async fn run(map: Map, partition_group: Option<&str>, args: Args) -> 
     if exported + ephemeral == 0 {
         log("warning: no entry was found; check the map's name, --prefix and --partition-group");
     }
-    let caveat = if args.backup.is_none() { ", and that of a running cluster is no snapshot" } else { "" };
-    log(format_args!("an export carries no fences{caveat}"));
+    log("fencing tokens are not exported, so an imported map accepts a former leader until it sees a newer token");
+    if args.backup.is_none() {
+        log("this export is not a snapshot, so it may lack writes that were made while it ran");
+    }
     Ok(())
 }
 

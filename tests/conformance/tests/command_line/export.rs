@@ -22,7 +22,7 @@ fn a_copy_has_every_value_and_expiry_but_no_ephemeral_entry_and_no_fence() {
         shell.exits(0, "coterie map put m pod v --ephemeral --ttl 1h").await;
 
         let notes = shell.exits(0, "coterie map export m 2>&1 >m.jsonl").await;
-        for words in ["exported 4, left out 1 ephemeral", "no fences", "no snapshot"] {
+        for words in ["exported 4, left out 1 ephemeral", "tokens are not exported", "not a snapshot"] {
             assert!(notes.contains(words), "{notes}");
         }
         let summary = shell.exits(0, "coterie map import copy m.jsonl 2>&1").await;
