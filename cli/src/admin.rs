@@ -23,7 +23,7 @@ pub(crate) const MEMBER_DNS_NAME: &str = "member.coterie.internal";
 /// The name of the management group.
 const MANAGEMENT_GROUP: &str = "system";
 /// The interval between two checks of a change's progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a member may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(10);
 

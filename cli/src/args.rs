@@ -5,7 +5,8 @@ use clap::{Parser, Subcommand};
 use crate::lead::supervisor;
 use crate::output::Format;
 use crate::{
-    admin, backup, completion, demo, group, kubernetes, lead, list, lock, map, own, probe, queue, send, shards, up,
+    admin, backup, completion, demo, group, kubernetes, lead, list, lock, map, own, probe, queue, recover, send,
+    shards, up,
 };
 
 #[cfg(test)]
@@ -98,6 +99,7 @@ pub enum Command {
     #[command(after_long_help = "Example:\n  $ coterie inspect backups/first.backup")]
     Inspect(backup::InspectArgs),
     Restore(backup::RestoreArgs),
+    Recover(recover::Args),
     #[command(after_long_help = "Example:\n  $ coterie drain member-3 --undo")]
     Drain(admin::Drain),
     #[command(after_long_help = "Example:\n  $ coterie transfer data/1")]
@@ -141,7 +143,7 @@ Exit status:
   4   `map`: a condition does not hold, or a sum is out of range. Nothing was changed.
       `map import`: entries exist with other values. The rest was imported.
   5   `queue`: the awaited task has failed
-  75  the lock is held, or --timeout has passed
+  75  the lock is held, --timeout has passed, or `recover` cannot plan yet
   `lead` and `lock run` pass on the status of their command. Signal N ends `demo` and the commands
   for Kubernetes with 128 + N.";
 

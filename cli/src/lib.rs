@@ -15,6 +15,7 @@
 //! | [`completion`] | `coterie completion` |
 //! | [`list`] | `coterie groups`, `maps`, `locks`, `queues` |
 //! | [`backup`] | `coterie backup`, `inspect`, `restore` |
+//! | [`recover`] | `coterie recover` |
 //! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `move-namespace`, `delete-partition-group` |
 //! | [`kubernetes`] | `kubectl coterie status`, `check`, `report`, `leader`, `logs`, `hibernate`, `resume` |
 //!
@@ -40,6 +41,7 @@ pub mod own;
 pub mod parse;
 pub mod probe;
 pub mod queue;
+pub mod recover;
 pub mod send;
 pub mod shards;
 pub mod status;

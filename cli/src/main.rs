@@ -10,7 +10,7 @@ use coterie_cli::output::{Format, ReaderGone, log};
 use coterie_cli::status::Section;
 use coterie_cli::{
     admin, backup, completion, demo, exit, group, invocation, kubernetes, lead, list, lock, map, own, parse, probe,
-    queue, send, shards, status, up,
+    queue, recover, send, shards, status, up,
 };
 use coterie_client::Client;
 
@@ -120,6 +120,7 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         Command::Backup(args) => Box::pin(backup::take(args, format)).await?,
         Command::Inspect(args) => Box::pin(backup::inspect(args, format)).await?,
         Command::Restore(args) => Box::pin(backup::restore(args, format)).await?,
+        Command::Recover(args) => Box::pin(recover::run(args, format)).await?,
         Command::Drain(args) => admin::drain(args, format).await?,
         Command::Transfer(args) => admin::transfer(args, format).await?,
         Command::Voters(args) => admin::voters(args, format).await?,

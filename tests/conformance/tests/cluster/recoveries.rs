@@ -1,6 +1,6 @@
 //! Recovery from the survivors after the permanent loss of a quorum (D4, D14).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coterie_cli::local::{LocalCluster, Plan, sharded_groups};
@@ -9,49 +9,147 @@ use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Wire, eventually, run};
 use coterie_core::routing::partition_of;
 use coterie_proto::admin::{
-    HeldReplica, RecoverRequest, RecoveredPartition, StatusRequest, SurveyRequest, SurveyResponse,
+    PartitionGroupSpec, RecoverRequest, RecoveredPartition, StatusRequest, SurveyRequest, SurveyResponse,
 };
 use coterie_proto::v1::PartitionStatus;
+use tokio::process::{Child, Command};
 
 use crate::data_directories::{copy, wait_until_accepted, wait_until_refused, wipe};
 
-/// Surveys the survivors, and recovers each partition that has no quorum from its most advanced replica. Returns an
-/// error until every partition has recovered.
-async fn recover_from_best_replicas(cluster: &LocalCluster, survivors: &[usize]) -> Result<(), String> {
-    let names: BTreeSet<String> = survivors.iter().map(|index| cluster.member(*index).name.clone()).collect();
-    let mut surveyed: BTreeMap<(String, u32), Vec<(usize, HeldReplica)>> = BTreeMap::new();
-    for index in survivors {
-        let mut admin = cluster.access(*index).connect().await.map_err(|error| error.to_string())?;
-        let survey = admin.survey(SurveyRequest {}).await.map_err(|status| status.to_string())?.into_inner();
-        for replica in survey.replicas {
-            let id = (replica.partition_group.clone(), replica.partition);
-            surveyed.entry(id).or_default().push((*index, replica));
+/// `coterie recover` with the members at these indexes as its survivors.
+struct RecoverCommand<'a>(&'a LocalCluster, &'a [usize]);
+
+impl RecoverCommand<'_> {
+    fn command(&self, options: &[&str]) -> Command {
+        let Self(cluster, survivors) = self;
+        let mut command = Command::new(cluster.sidecar().with_file_name("coterie"));
+        command.arg("recover").args(survivors.iter().map(|index| cluster.member(*index).peer_address()));
+        command.arg("--records").arg(cluster.home()).args(options);
+        command.env("COTERIE_ADMIN_IDENTITY", cluster.access(0).identity).kill_on_drop(true);
+        command
+    }
+
+    /// Returns both outputs: as an error, unless the command ends with this status and prints these words.
+    async fn prints(&self, options: &[&str], status: i32, words: &str) -> Result<String, String> {
+        let output = self.command(options).output().await.expect("run coterie");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.code() == Some(status) && text.contains(words) { Ok(text) } else { Err(text) }
+    }
+
+    /// Waits for a plan that discards the `lost` members, and returns its name.
+    async fn plan(&self, lost: &str) -> String {
+        let warning = format!("discards the writes that only {lost} had");
+        let text = eventually("there is a plan", || self.prints(&[], 0, &warning)).await;
+        println!("{text}");
+        text.split_whitespace().last().expect("the name is last").to_owned()
+    }
+
+    fn confirm(&self, plan: &str) -> Child {
+        self.command(&["--confirm", plan]).stdout(std::process::Stdio::null()).spawn().expect("start coterie")
+    }
+}
+
+/// Leads a group through one member, and returns the term.
+async fn next_term(cluster: &LocalCluster, index: usize) -> u64 {
+    let wire = grpc(cluster, index).with_deadline(Duration::from_secs(1));
+    let join = || async { wire.join_stream("led", JoinParams::default()).await.map_err(|failure| failure.to_string()) };
+    let joined = eventually("the member serves", join).await;
+    eventually("the joiner leads", || async {
+        let group = wire.get("led").await.map_err(|failure| failure.to_string())?;
+        if group.leader == joined.id() { Ok(group.term) } else { Err(format!("{group:?}")) }
+    })
+    .await
+}
+
+#[test]
+fn d4_d14_the_command_recovers_only_a_lost_majority_for_an_administrator_who_confirms_its_plan() {
+    run(async {
+        let cluster = start_cluster().await;
+        let recover = RecoverCommand(&cluster, &[2]);
+        cluster.kill(0).expect("kill");
+        recover.prints(&[], 0, "nothing to recover").await.expect("it finds the survivor that was not named");
+        RecoverCommand(&cluster, &[0, 2]).prints(&[], 1, "connect to").await.expect("every survivor must respond");
+
+        cluster.kill(1).expect("kill");
+        let plan = recover.plan("member-1, member-2").await;
+        recover.prints(&["--confirm", "yes"], 1, "is not the current plan").await.expect("only the name confirms");
+        let identity = cluster.member(2).directory.clone();
+        std::fs::copy(cluster.home().join("tls/ca.pem"), identity.join("ca.pem")).expect("copy");
+        let as_member = ["--confirm", &plan, "--identity", identity.to_str().expect("UTF-8")];
+        recover.prints(&as_member, 1, "operator").await.expect("a member's certificate is not enough");
+
+        start(&cluster, [0, 1]).await;
+        recover.prints(&["--confirm", &plan], 1, "nothing to recover").await.expect("the majority is back");
+        assert!(next_term(&cluster, 0).await < 1 << 32, "no partition was recovered");
+    });
+}
+
+#[test]
+fn d4_d14_an_interrupted_command_is_repeated_and_lost_members_that_return_are_refused() {
+    run(async {
+        let cluster = start_cluster().await;
+        let recover = RecoverCommand(&cluster, &[2]);
+        // Without the first member, every write needs the survivor.
+        cluster.kill(0).expect("kill");
+        let before = next_term(&cluster, 2).await;
+        cluster.kill(1).expect("kill");
+        let plan = recover.plan("member-1, member-2").await;
+        let mut command = recover.confirm(&plan);
+        eventually("the survivor has its data", || async {
+            grpc(&cluster, 2).get("led").await.map_err(|failure| failure.to_string())
+        })
+        .await;
+        let during = next_term(&cluster, 2).await;
+        assert_eq!((before >> 32, during >> 32), (0, 1));
+        command.kill().await.expect("kill");
+
+        for index in [0, 1] {
+            cluster.spawn(index).expect("start");
         }
-    }
-    // A restarted member opens the three data partitions only after the management group has recovered.
-    let has_seen_all = surveyed.len() == 4;
-    let (mut lost, mut chosen) = (BTreeSet::new(), BTreeMap::<usize, Vec<RecoveredPartition>>::new());
-    for ((partition_group, partition), replicas) in surveyed {
-        let (index, best) =
-            replicas.into_iter().max_by_key(|(_, it)| (it.last_term, it.last_index)).expect("a survivor has a replica");
-        let is_gone = |voter: &&coterie_proto::admin::Voter| !names.contains(&voter.member);
-        let without_majority =
-            best.voters.iter().filter(|set| set.voters.iter().filter(is_gone).count() * 2 >= set.voters.len());
-        let gone: Vec<u64> =
-            without_majority.flat_map(|set| set.voters.iter().filter(is_gone)).map(|voter| voter.node_id).collect();
-        if !gone.is_empty() && best.recoveries != Some(1) {
-            lost.extend(gone);
-            chosen.entry(index).or_default().push(RecoveredPartition { partition_group, partition, recovery: 1 });
+        for index in [0, 1] {
+            wait_until_refused(&cluster, index).await;
         }
-    }
-    let is_done = chosen.is_empty();
-    for index in survivors.iter().filter(|_| !is_done) {
-        let mut admin = cluster.access(*index).connect().await.map_err(|error| error.to_string())?;
-        let partitions = chosen.remove(index).unwrap_or_default();
-        let request = RecoverRequest { lost: lost.iter().copied().collect(), partitions };
-        admin.recover(request).await.map_err(|status| status.to_string())?;
-    }
-    if is_done && has_seen_all { Ok(()) } else { Err("some partitions have not recovered".to_owned()) }
+        let briefly = ["--confirm", &plan, "--timeout", "1s"];
+        recover.prints(&briefly, 75, "not complete").await.expect("refused members are no majority");
+
+        (0..3).try_for_each(|index| cluster.kill(index)).expect("kill");
+        (0..2).for_each(|index| wipe(&cluster.data_dir(index)));
+        (0..3).try_for_each(|index| cluster.spawn(index)).expect("start");
+        eventually("the survivor listens", || async {
+            cluster.access(2).connect().await.map_err(|error| error.to_string())
+        })
+        .await;
+        let output =
+            recover.prints(&["--confirm", &plan, "--timeout", "90s"], 0, "has resumed").await.expect("it completes");
+        println!("{output}");
+        recover.prints(&["--confirm", &plan], 0, "nothing to recover").await.expect("a repetition does nothing");
+
+        for index in [0, 1] {
+            wait_until_accepted(&cluster, index).await;
+        }
+        cluster.kill(2).expect("kill");
+        let after = next_term(&cluster, 0).await;
+        assert!(after > during && after >> 32 == 1, "the terms jumped once: {during}, {after}");
+    });
+}
+
+#[test]
+fn d4_terms_rise_when_the_only_member_that_knew_of_a_recovery_is_lost_too() {
+    run(async {
+        let cluster = start_cluster().await;
+        next_term(&cluster, 0).await;
+        (0..2).try_for_each(|index| cluster.kill(index)).expect("kill");
+        let first = RecoverCommand(&cluster, &[2]);
+        let mut command = first.confirm(&first.plan("member-1, member-2").await);
+        let earlier = next_term(&cluster, 2).await;
+        command.kill().await.expect("kill");
+
+        cluster.kill(2).expect("kill");
+        cluster.spawn(0).expect("start");
+        let second = RecoverCommand(&cluster, &[0]);
+        let _command = second.confirm(&second.plan("member-2, member-3").await);
+        assert_eq!((earlier >> 32, next_term(&cluster, 0).await >> 32), (1, 2));
+    });
 }
 
 #[test]
@@ -66,6 +164,15 @@ fn d4_d14_a_recovery_finds_partitions_that_moved_while_the_survivor_was_down() {
         cluster.kill(2).expect("kill");
         let mut survivors = vec![2];
         survivors.extend(add_members(&cluster, &["member-4", "member-5"]).await);
+        // Balancing alone moves no partition of a member that is down.
+        let members = [0, 1, 3, 4].map(|index| cluster.member(index).name.clone()).to_vec();
+        let (name, r#type) = ("raft".to_owned(), "raft".to_owned());
+        let spec = PartitionGroupSpec { name, r#type, partitions: 3, replicas: 3, members, ..Default::default() };
+        let admin = cluster.access(0).connect().await.expect("connect");
+        eventually("the group leaves the third member", || async {
+            admin.clone().apply_partition_group(spec.clone()).await.map_err(|status| status.to_string())
+        })
+        .await;
         let moved = eventually("partitions are on the new members", || async {
             let groups = grpc(&cluster, 0).status().await.map_err(|failure| failure.to_string())?.partition_groups;
             let raft = groups.iter().find(|group| group.name == "raft").ok_or("no group")?;
@@ -88,7 +195,8 @@ fn d4_d14_a_recovery_finds_partitions_that_moved_while_the_survivor_was_down() {
             std::fs::remove_dir_all(cluster.data_dir(index)).expect("remove the data directory");
         }
         cluster.spawn(2).expect("start");
-        eventually("every partition has recovered", || recover_from_best_replicas(&cluster, &survivors)).await;
+        let recover = RecoverCommand(&cluster, &survivors);
+        let mut command = recover.confirm(&recover.plan("member-1, member-2").await);
         // A partition that did not move falls back to the third member's state.
         let later = groups.iter().map(|group| format!("{group}-later"));
         let later = later.filter(|group| moved.contains(&partition_of("group", group, 3)));
@@ -103,6 +211,7 @@ fn d4_d14_a_recovery_finds_partitions_that_moved_while_the_survivor_was_down() {
         for index in [0, 1] {
             cluster.spawn(index).expect("start");
         }
+        assert!(command.wait().await.expect("wait").success());
         for index in [0, 1, 2] {
             cluster.wait_member(index, Duration::from_secs(60)).await.unwrap_or_else(|error| panic!("{error}"));
         }
