@@ -28,7 +28,7 @@ use store::{Location, Store};
 /// Kubernetes cuts a termination message at 4,096 bytes, and a character takes up to six in JSON.
 const WARNING_CHARS_MAX: usize = 500;
 const LARGE_TERMS_WARNING: &str = "terms, tokens and task IDs exceed 2^53 after a restore: a store that compares them as \
-                                   numbers of JavaScript or Lua accepts a former leader; compare them as 64-bit integers";
+                                   numbers of JavaScript or Lua accepts a former leader; compare them as unsigned 64-bit integers";
 const TRIAL_WARNING: &str = "a trial records no timeline, so its terms and tokens may repeat those of another restore; \
                              keep its applications away from your fenced stores";
 

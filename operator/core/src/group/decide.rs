@@ -373,7 +373,8 @@ fn conflict(group: &PartitionGroup, siblings: &[PartitionGroup], cluster: Option
     let cluster_name = &group.spec.cluster_ref.name;
     if let Some(profile) = cluster.and_then(|cluster| profile(group, cluster)).filter(|_| !rules::are_declared(group)) {
         return Some(format!(
-            "the Cluster `{cluster_name}` has a partition group `{name}` from its profile {profile:?}; choose another spec.name, or set spec.clients or spec.quota to limit that group"
+            "the Cluster `{cluster_name}` has a partition group `{name}` from its profile {profile:?}; choose another spec.name, set spec.clients or spec.quota to limit that group, or open it to all pods with the annotation `{}: \"true\"`",
+            names::OPEN_ANNOTATION
         ));
     }
     let age = |group: &PartitionGroup| {

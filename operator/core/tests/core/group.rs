@@ -151,7 +151,8 @@ fn the_same_name_in_another_cluster_is_no_conflict() {
 #[test]
 fn the_name_of_a_profiles_group_is_taken() {
     let raft = group("raft", 1, json!({"spec": {"partitions": null}}));
-    assert!(matches!(decide(&raft, &[], Some(&cluster(json!({}))), &healthy()), Decision::NameConflict(_)));
+    let decision = decide(&raft, &[], Some(&cluster(json!({}))), &healthy());
+    assert!(matches!(decision, Decision::NameConflict(fix) if fix.contains("coterie.dev/open")));
     let grid = cluster(json!({"profiles": ["DataGrid"]}));
     assert!(matches!(decide(&group("data", 1, json!({})), &[], Some(&grid), &healthy()), Decision::NameConflict(_)));
     let modified = cluster(json!({"profiles": []}));
