@@ -56,7 +56,11 @@ pub(super) fn planned_change(
     }
     let outdated = rollout::outdated_count(observed);
     if outdated > 0 {
-        return update(Reason::RollingOut, format!("{outdated} of {wanted} pods still run an earlier spec"));
+        let view = observed.view.for_set(&cluster.name, false);
+        let growing = rollout::growing_partitions(cluster, &view).pop();
+        let wait = growing.map(|it| format!("; the pods that host {} wait until it has more replicas", it.name));
+        let message = format!("{outdated} of {wanted} pods still run an earlier spec{}", wait.unwrap_or_default());
+        return update(Reason::RollingOut, message);
     }
     if wanted > cluster.replicas && !is_blocked {
         let leaving = (cluster.replicas..wanted).map(|index| cluster.pod(index)).collect::<Vec<_>>().join(", ");

@@ -10,13 +10,19 @@
 //! | a member is down or catching up | that member, if it is outdated and all other data members are up; otherwise nothing |
 //! | sidecars are more than one minor version newer than the operator, whose image they would get | nothing: that image may not read their data |
 //! | the application of an up-to-date pod is unready | only an outdated pod that is unready too |
+//! | a partition is growing to survive a failure | as below, but no ready pod that hosts the partition |
 //! | healthy | one outdated pod: an unready one, or else the one that leads least, the management leader last |
 //!
 //! The shell requests an eviction, so the PodDisruptionBudget can still deny it.
 
+use super::configuration;
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
+use crate::members::{MembersView, SYSTEM};
 use crate::names;
+
+/// With this many replicas, a partition keeps its quorum while one of them restarts.
+const FAULT_TOLERANT_REPLICAS: u32 = 3;
 
 /// Returns the names of the outdated pods to evict.
 pub fn next_evictions(cluster: &ValidatedCluster, observed: &ObservedState) -> Vec<String> {
@@ -63,7 +69,43 @@ pub fn next_evictions(cluster: &ValidatedCluster, observed: &ObservedState) -> V
     let order = |pod: &String| {
         (is_ready(pod), view.leadership_weight(pod), std::cmp::Reverse(names::index(&cluster.set_name(), pod)))
     };
-    all.into_iter().filter(|pod| outdated(pod)).min_by_key(order).into_iter().collect()
+    // An unready pod does not wait: it uses up the budget, which may block the pods that are to get the replicas.
+    let growing = growing_partitions(cluster, view);
+    let must_wait = |pod: &String| is_ready(pod) && growing.iter().any(|partition| partition.hosts.contains(pod));
+    all.into_iter().filter(|pod| outdated(pod) && !must_wait(pod)).min_by_key(order).into_iter().collect()
+}
+
+/// A partition that is to get further replicas, and may stop serving if a host restarts before it has them.
+pub(super) struct GrowingPartition<'a> {
+    /// `group/number`.
+    pub(super) name: String,
+    hosts: &'a [String],
+}
+
+/// Returns the partitions whose hosts a rollout leaves running. For the Cluster's own groups the spec counts, because the
+/// members learn of more voters only once the new pods have registered.
+pub(super) fn growing_partitions<'a>(cluster: &ValidatedCluster, view: &'a MembersView) -> Vec<GrowingPartition<'a>> {
+    let mut of_spec = configuration::replicas(cluster);
+    of_spec.insert(SYSTEM.to_owned(), cluster.voters);
+
+    let mut growing = Vec::new();
+    for (name, group) in view.groups() {
+        let possible_hosts = match group.spec.members.len() {
+            0 => cluster.replicas.min(cluster.data_members).max(cluster.voters) as usize,
+            listed => listed,
+        };
+        let replicas = of_spec.get(name).copied().unwrap_or(group.spec.replicas);
+        let needed = possible_hosts.min(replicas.min(FAULT_TOLERANT_REPLICAS) as usize);
+
+        // Further partition sets have replica counts of their own.
+        for (index, state) in group.states.range(..=group.spec.partitions) {
+            let complete = state.replicas.iter().chain(&state.leaving).filter(|host| !state.coming.contains(host));
+            if complete.count() < needed {
+                growing.push(GrowingPartition { name: format!("{name}/{index}"), hosts: &state.replicas });
+            }
+        }
+    }
+    growing
 }
 
 /// A transfer of one partition's leadership.

@@ -1,8 +1,11 @@
 //! Which pod is replaced next.
 
-use crate::fixtures::{healthy, member_report, observed, pod, validated};
+use crate::fixtures::{
+    group, healthy, member_report, message, observed, partition, pod, pods, status_after, validated, view,
+};
+use coterie_crds::ClusterStatus;
 use coterie_operator_core::cluster::{ObservedState, rollout};
-use coterie_operator_core::members::MembersView;
+use coterie_operator_core::members::{Group, MembersView, Partition, SYSTEM};
 use serde_json::json;
 
 fn next(modify: impl FnOnce(&mut ObservedState)) -> Vec<String> {
@@ -192,4 +195,65 @@ fn a_pod_with_a_leading_application_is_replaced_after_pods_that_only_lead_partit
         observed.view = view;
     });
     assert_eq!(next, ["orders-0"]);
+}
+
+/// Returns a group whose partition is on the first `replicas` pods.
+fn placed(name: &str, replicas: u32) -> Group {
+    let mut group = group(name, vec![Partition { replicas: pods(replicas), ..partition(Some("orders-0"), 1) }]);
+    group.spec.replicas = replicas;
+    group
+}
+
+/// Returns a group that is being copied from `orders-0` to two more pods.
+fn copying(name: &str) -> Group {
+    group(name, vec![Partition { coming: pods(3).split_off(1), ..partition(Some("orders-0"), 1) }])
+}
+
+fn first_outdated(groups: Vec<Group>) -> ObservedState {
+    let mut observed = ObservedState { view: view(groups), ..observed() };
+    outdate(&mut observed, &[0]);
+    observed
+}
+
+#[test]
+fn a_sole_member_is_replaced_only_after_its_partitions_have_grown() {
+    for (groups, awaited) in [
+        (vec![placed(SYSTEM, 1), placed("raft", 1)], "system/1"),
+        (vec![copying(SYSTEM), placed("raft", 3)], "system/1"),
+        (vec![placed(SYSTEM, 3), placed("raft", 1)], "raft/1"),
+        (vec![placed(SYSTEM, 3), placed("raft", 2)], "raft/1"),
+        (vec![placed(SYSTEM, 3), copying("ledger")], "ledger/1"),
+    ] {
+        let observed = first_outdated(groups);
+        assert_eq!(rollout::next_evictions(&validated(json!({})), &observed), Vec::<String>::new(), "{awaited}");
+        let status = status_after(&ClusterStatus::default(), json!({}), &observed, 0);
+        assert!(message(&status, "Progressing").contains(awaited), "{awaited}");
+    }
+    assert_eq!(next(|it| *it = first_outdated(vec![placed(SYSTEM, 3), placed("raft", 3)])), ["orders-0"]);
+}
+
+#[test]
+fn growth_delays_neither_a_client_that_becomes_a_member_nor_a_repair() {
+    let mut observed = first_outdated(vec![placed(SYSTEM, 1)]);
+    outdate(&mut observed, &[1]);
+    assert_eq!(rollout::next_evictions(&validated(json!({})), &observed), ["orders-1"]);
+    modify(&mut observed, 0, true);
+    assert_eq!(rollout::next_evictions(&validated(json!({})), &observed), ["orders-0"]);
+}
+
+#[test]
+fn a_rollout_waits_for_no_replica_that_is_unneeded_or_never_comes() {
+    let mut with_unreplicated_set = Group { sets: 2, ..placed("data", 2) };
+    with_unreplicated_set.states.insert(2, placed("data", 1).states[&1].clone());
+    let mut without_hosts = placed("ledger", 1);
+    without_hosts.spec.replicas = 3;
+
+    for (spec, groups) in [
+        (json!({"managementVoters": 1}), vec![placed(SYSTEM, 1), placed("raft", 1), without_hosts]),
+        (json!({}), vec![placed(SYSTEM, 3), placed("ledger", 1)]),
+        (json!({"profiles": ["DataGrid"]}), vec![placed(SYSTEM, 3), with_unreplicated_set]),
+        (json!({"replicas": 5, "managementVoters": 5}), vec![placed(SYSTEM, 3)]),
+    ] {
+        assert_eq!(rollout::next_evictions(&validated(spec.clone()), &first_outdated(groups)), ["orders-0"], "{spec}");
+    }
 }

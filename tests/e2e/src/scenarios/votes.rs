@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::{Value, json};
 
-use crate::api::Api;
+use crate::api::{Api, Readers};
 use crate::context::Context;
 use crate::fixture::{CLUSTER_KIND, CLUSTERS};
 use crate::kube::ExpectedCondition;
-use crate::manifests;
+use crate::manifests::{self, GROUP};
 use crate::page::Page;
 use crate::poll::{self, seconds};
 
@@ -31,8 +31,12 @@ pub(super) fn one_member_becomes_three(context: &Context<'_>) -> Result<()> {
     Api::open(&context.kube, &first)?.request("PUT", ENTRY, Some(&json!("blue")))?.ok().context("write")?;
 
     let page = Page::read("docs/operations/scaling.md")?;
-    page.run(context, "From one member to three")?;
     let all: Vec<String> = (0..3).map(|index| format!("{SMALL}-{index}")).collect();
+    // The finalizer keeps the stopped pod from being recreated, so an interruption would last instead of passing unseen.
+    context.kube.patch("pod", &first, &json!({"metadata": {"finalizers": ["e2e.coterie.dev/keep"]}}))?;
+    let grown = grow_under_load(context, &page, &all);
+    context.kube.patch("pod", &first, &json!({"metadata": {"finalizers": null}}))?;
+    grown?;
     wait_spread(context, &first, &all, SCALE_TIMEOUT)?;
     context.kube.wait_condition((CLUSTERS, SMALL), "Ready", "True", SCALE_TIMEOUT)?;
     context.step("three voters host every partition");
@@ -54,6 +58,25 @@ pub(super) fn one_member_becomes_three(context: &Context<'_>) -> Result<()> {
     context.step("one voter hosts every partition");
     let read = Api::open(&context.kube, &first)?.request("GET", ENTRY, None)?;
     read.ok().context("read the first entry").map(drop)
+}
+
+/// Adds two voters, and checks that they serve once the operator has stopped the first pod.
+fn grow_under_load(context: &Context<'_>, page: &Page, pods: &[String]) -> Result<()> {
+    Api::open(&context.kube, &pods[0])?.request("PUT", &format!("/v1/groups/{GROUP}"), Some(&json!({})))?.ok()?;
+    let readers = Readers::start(&context.kube, &pods[..2], GROUP);
+    let written = readers.wait_each(seconds(30)).and_then(|()| {
+        page.run(context, "From one member to three")?;
+        let timeout = format!("--timeout={}s", SCALE_TIMEOUT.as_secs());
+        context.kube.run(&["wait", "pod", &pods[0], "--for=jsonpath={.status.phase}=Succeeded", &timeout])?;
+        let written = Api::open(&context.kube, &pods[2])?.request("PUT", "/v1/maps/grown/entries/a", Some(&json!("b")));
+        written?.ok().context("write while the first pod is stopped")
+    });
+    let reads = readers.stop()?;
+    written?;
+
+    let (count, gap_ms) = (reads.succeeded, reads.longest_gap.as_millis());
+    context.measured(format!("{count} reads and writes during the growth, longest gap {gap_ms} ms"));
+    Ok(())
 }
 
 /// Waits until exactly these members host the management group and every partition of the profile.
