@@ -119,6 +119,7 @@ const WARNINGS: &[Reason] = &[
     ClocksApart,
     VersionSkew,
     MachineVersionAboveLimit,
+    SettingWaits,
     SurvivesNoFailure,
     NamespacesNotWatched,
     NoDefaultPartitionGroup,

@@ -148,6 +148,8 @@ reasons! {
         "[Upgrade](../operations/upgrade.md) the older of the two.";
     MachineVersionAboveLimit => "The active machine version is above `spec.sidecar.maxMachineVersion`, and it cannot be lowered.",
         "Raise or remove `spec.sidecar.maxMachineVersion`.";
+    SettingWaits => "A field of the spec is not in effect, because the sidecars or the machine version are too old for it.",
+        "Finish the [upgrade](../operations/upgrade.md), or remove the field.";
     SurvivesNoFailure => "The Cluster has several pods and one voter.", "Set `spec.replicas` and `spec.managementVoters` to 3.";
     NamespacesNotWatched => "`spec.clients.namespaces` names other namespaces, but the operator watches only one.",
         "Install the operator without `watchNamespace`.";

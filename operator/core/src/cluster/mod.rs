@@ -20,6 +20,7 @@ pub mod leaders;
 pub mod maintenance;
 pub mod mesh;
 pub mod observed;
+pub mod older_sidecars;
 pub mod placement;
 pub mod plan;
 pub mod pod;

@@ -79,6 +79,10 @@ pub struct ValidatedCluster {
     pub progress_deadline_seconds: i64,
     /// The default partition group that the spec requests.
     pub default_group: Option<DefaultGroup>,
+    /// Whether `default_group` is the former one, because the spec's could stop an older sidecar.
+    pub is_default_group_held: bool,
+    /// Whether the spec has a lowest timeline for copied volumes.
+    pub has_min_timeline: bool,
     /// The backup that the Cluster starts from.
     pub bootstrap: Option<BackupSource>,
     /// The members' volumes.
@@ -324,7 +328,7 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
         security,
         paused,
         hibernated: _,
-        min_timeline: _,
+        min_timeline,
         maintenance_windows,
     } = &cluster.spec;
     let data_members = cluster.spec.data_members();
@@ -384,6 +388,8 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
         default_group: default_partition_group
             .as_ref()
             .map(|name| DefaultGroup { name: name.clone(), force: forced == Some(name) }),
+        is_default_group_held: false,
+        has_min_timeline: min_timeline.is_some_and(|timeline| timeline > 0),
         retention: storage.retention,
         bootstrap: bootstrap.as_ref().map(|bootstrap| bootstrap.backup.clone()),
         sidecar,

@@ -299,7 +299,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         50,
         Needs::Operator,
         votes::one_member_becomes_three,
-        "a Cluster grows from one voter to three, survives a pod's deletion, and shrinks again with its data",
+        "a Cluster grows from one voter to three while it serves, survives a pod's deletion, and shrinks again with its data",
     ),
     scenario(
         "second_partition_group",
@@ -307,7 +307,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         40,
         Needs::Operator,
         migration::second_partition_group,
-        "with both example PartitionGroups, applications keep their leader and their default partition group",
+        "with both example PartitionGroups, applications keep their leader and default partition group; a new default waits for an upgrade",
     ),
     scenario(
         "two_budgets",
