@@ -14,6 +14,8 @@ data:
         synchronous_mode_strict: true
         postgresql:
           use_pg_rewind: true
+          parameters:
+            wal_retrieve_retry_interval: 1s   # commits wait for a standby, which by default reconnects every 5 s
     postgresql:
       listen: 0.0.0.0:5432
       data_dir: /data/postgres
@@ -35,6 +37,15 @@ spec:
   selector: {app: postgres}
   ports: [{name: postgres, port: 5432}]
 ---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: postgres
+spec:
+  maxUnavailable: 1   # a commit needs two pods
+  selector:
+    matchLabels: {app: postgres}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -53,11 +64,22 @@ spec:
     spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 90
-      securityContext: {runAsUser: 999, fsGroup: 999, fsGroupChangePolicy: OnRootMismatch}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch   # PostgreSQL refuses a data directory that its group may write
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: postgres}}
       containers:
         - name: patroni
           image: localhost/coterie-patroni:15
           args: [/etc/patroni/patroni.yaml]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           envFrom: [{secretRef: {name: postgres}}]
           env:
             - {name: PATRONI_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

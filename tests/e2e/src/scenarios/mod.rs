@@ -23,6 +23,7 @@ mod migration;
 mod monitoring;
 mod nodes;
 mod outages;
+mod patroni;
 mod platform;
 mod plugin;
 mod release;
@@ -511,6 +512,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     clients::CHANGED_CLIENT_PODS,
     shards::SHARDS_ROLLOUT,
     controller::SHARDED_CONTROLLER,
+    patroni::PATRONI,
     tenants::TENANTS,
     tenants::TENANTS_ADDED_LATER,
     tenants::life::TENANT_LIFE,
