@@ -26,7 +26,12 @@ class Journal:
 
     def record(self, kind: str, **fields: object) -> None:
         with self._lock:
-            self._file.write(json.dumps({"kind": kind, "at": time.monotonic(), **fields}) + "\n")
+            if not self._file.closed:
+                self._file.write(json.dumps({"kind": kind, "at": time.monotonic(), **fields}) + "\n")
+
+    def close(self) -> None:
+        with self._lock:
+            self._file.close()
 
 
 def read(folder: Path) -> History:

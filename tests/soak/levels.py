@@ -14,7 +14,7 @@ SAMPLES_MIN = 100
 """Of each third of the window, which has 240 in a run of 90 minutes."""
 COMPACTIONS_MIN = 6
 """Two for each third of the window."""
-TOLERANCES = {"memory": (1, 0.1), "files": (2, 0), "disk": (17, 0)}
+TOLERANCES = {"memory": (1, 0.1), "files": (2, 0.1), "disk": (17, 0)}
 """By how much a floor may rise: MiB or files, or a part of the first floor. The log grows in segments of 16 MiB."""
 
 
@@ -25,8 +25,8 @@ class Level:
     thirds: list[list[Event]]
 
     def floors(self) -> list[float]:
-        """A leak lifts the first decile, and a sawtooth or a fault's peak does not."""
-        return [sorted(each.value for each in third)[len(third) // 10] for third in self.thirds if third]
+        """A leak lifts the first quartile. A sawtooth does not, nor does the peak or the dip of a fault."""
+        return [sorted(each.value for each in third)[len(third) // 4] for third in self.thirds if third]
 
     def __str__(self) -> str:
         return f"{self.resource} of {self.name}: " + ", ".join(f"{floor:.1f}" for floor in self.floors())

@@ -7,7 +7,7 @@ import sys
 import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from random import Random, randrange
 from tempfile import TemporaryDirectory
@@ -58,6 +58,15 @@ def run_fault(bed: Testbed, fault: Callable[[], str], began: float) -> None:
     print(f"{(start - began) / 60:5.1f} min  {name}: {proof or 'FAILED: ' + failure}; {outcome}", flush=True)
 
 
+def run_faults(bed: Testbed, seed: int, minutes: float) -> None:
+    began = time.monotonic()
+    for completed_rounds, faults in enumerate(Nemesis(bed, seed).schedule()):
+        for fault in faults:
+            if completed_rounds and time.monotonic() - began > minutes * 60:
+                return
+            run_fault(bed, fault, began)
+
+
 def run(options: Namespace, folder: Path) -> None:
     with ExitStack() as stack:
         home = Path(stack.enter_context(TemporaryDirectory(dir=folder)))
@@ -69,17 +78,13 @@ def run(options: Namespace, folder: Path) -> None:
         stalled = bed.wait_for_progress()
         assert not stalled, f"no progress before the first fault: {stalled}; see {site.logs}"
         site.journal.record("start", seed=options.seed, unix=time.time(), veterans=bed.veterans(), tenants=TENANTS)
-        began = time.monotonic()
-        stack.enter_context(sampling(bed))
 
-        for completed_rounds, faults in enumerate(Nemesis(bed, options.seed).schedule()):
-            for fault in faults:
-                if completed_rounds and time.monotonic() - began > options.minutes * 60:
-                    bed.heal()
-                    bed.save_state("state-end")
-                    site.journal.record("end")
-                    return
-                run_fault(bed, fault, began)
+        # The history ends before the processes do, because the workers would record their end as losses.
+        with closing(site.journal), sampling(bed):
+            run_faults(bed, options.seed, options.minutes)
+            bed.heal()
+            bed.save_state("state-end")
+            site.journal.record("end")
 
 
 def main() -> int:
