@@ -19,6 +19,7 @@
 //! the holder has released the lock ([`Locks::wait_out`]).
 
 mod entry_turns;
+mod orphans;
 mod requests;
 mod tokens;
 
@@ -36,6 +37,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use self::entry_turns::EntryTurns;
+use self::orphans::{InFlightAcquire, Sweeps};
 use self::requests::{TrackedRequest, TrackedRequests};
 use self::tokens::HolderWatch;
 use crate::applications::liveness::Liveness;
@@ -64,6 +66,7 @@ struct Inner {
     token_removed: Notify,
     holder_watches: Semaphore,
     entry_turns: EntryTurns,
+    sweeps: Sweeps,
 }
 
 /// Identifies a waiter or a holder.
@@ -212,6 +215,7 @@ struct LockClaim {
     acquire: LockRequest,
     /// Tracked from before the command is sent, so that the attempt notices any background release of its token.
     tracked: Option<Arc<TrackedRequest>>,
+    _in_flight: InFlightAcquire,
 }
 
 impl Claim for LockClaim {
@@ -258,7 +262,7 @@ impl Claim for LockClaim {
     }
 
     fn abandon(self, attempt: ClaimAttempt, outcome: ClaimOutcome) {
-        let Self { locks, acquire, tracked: _ } = self;
+        let Self { locks, acquire, tracked: _, _in_flight } = self;
         match outcome {
             // A request that was resent through another sidecar may be held there.
             Ok((_, Reply::LockRequest(LockRequestView { lock, token, session, state })))
@@ -274,7 +278,7 @@ impl Claim for LockClaim {
                 }
             }
             Err(rejection) if rejection.code == ErrorCode::Expired => {
-                tracing::warn!(lock = %acquire.lock, "lock request expired, its outcome is unknown");
+                locks.release_orphans(acquire.partition, acquire.lock, attempt.session);
             }
             Ok(_) | Err(_) => {}
         }
@@ -297,6 +301,7 @@ impl Locks {
             token_removed,
             holder_watches: Semaphore::new(HOLDER_WATCHES_MAX),
             entry_turns: EntryTurns::default(),
+            sweeps: Sweeps::default(),
         }))
     }
 
@@ -312,7 +317,7 @@ impl Locks {
             0 => None,
             _ => Some(self.0.entry_turns.take(&acquire.partition, deadline.remaining(env)).await?),
         };
-        let claim = LockClaim { locks: self.clone(), acquire, tracked: None };
+        let claim = LockClaim { locks: self.clone(), _in_flight: self.track_acquire(&acquire), acquire, tracked: None };
         let (guard, state, session) = self.0.sessions.claim(claim, Some(request), deadline).await?;
         drop(turn);
 

@@ -28,6 +28,12 @@ impl ListedClaims {
         newest.revision >= revision.0 && newest.ids.binary_search(&id).is_err()
     }
 
+    /// Returns the IDs, unless the list is older than `revision`.
+    pub(crate) fn ids_since(&self, revision: Revision) -> Option<Vec<u64>> {
+        let newest = self.lock();
+        (newest.revision >= revision.0).then(|| newest.ids.clone())
+    }
+
     fn lock(&self) -> MutexGuard<'_, SessionClaims> {
         self.0.lock().expect("no panic while the lock is held")
     }
