@@ -37,8 +37,10 @@ fi
 mkdir -p "$dir/bin"
 changed=
 for binary in "${binaries[@]}"; do
-  [ "$dir/bin/$binary" -nt "$built/$binary" ] && continue
+  # An older program is a change too: it may be of another directory.
+  [[ $dir/bin/$binary -nt $built/$binary || $dir/bin/$binary -ot $built/$binary ]] || continue
   strip -o "$dir/bin/$binary" "$built/$binary"
+  touch -r "$built/$binary" "$dir/bin/$binary"
   changed=1
 done
 archive=$dir/image.tar
