@@ -141,7 +141,7 @@ impl AdminAccess {
     fn endpoint(&self, address: &str) -> anyhow::Result<Endpoint> {
         anyhow::ensure!(
             !address.to_ascii_lowercase().starts_with("http://"),
-            "--member is a URL without TLS, as the application API has; give a member's peer address as `host:port`"
+            "`{address}` is a URL without TLS, as the application API has; give a member's peer address as `host:port`"
         );
         let file = |name: &str| {
             let path = self.identity.join(name);

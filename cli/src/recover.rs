@@ -50,7 +50,7 @@ pub async fn run(Args { survivors, records, confirm, timeout }: Args, format: Fo
 
     let Some(name) = confirm else {
         return match propose(&cluster, &mut directory)? {
-            Some(record) => Ok(print::plan(&record, &cluster, format)?),
+            Some(record) => Ok(print::plan(&record, directory.records.unfinished(), &cluster, format)?),
             None => Ok(format.result(NoPlan::NotNeeded, &json!({"phase": "NotNeeded"}))?),
         };
     };

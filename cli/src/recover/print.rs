@@ -13,6 +13,7 @@ use crate::table::table;
 
 pub(super) fn plan(
     RecoveryRecord { name, plan }: &RecoveryRecord,
+    unfinished: Option<&RecoveryRecord>,
     cluster: &ClusterSurvey,
     format: Format,
 ) -> io::Result<()> {
@@ -38,9 +39,21 @@ pub(super) fn plan(
         lines.push("In-memory partition groups restart empty.".to_owned());
         lines.push("Partitions that are not open yet join the plan if they lost only the same members.".to_owned());
     }
-    lines.push(format!("If those members are lost for good, run the command again with --confirm {name}"));
 
-    let result =
-        json!({"phase": "Planned", "plan": name, "lost": lost, "responding": responding, "partitions": partitions});
+    // A recovery that awaits its replacements still lacks a majority, so it looks like an outage that needs a plan.
+    let begun = unfinished.filter(|begun| plan.lost.keys().all(|node| begun.plan.lost.contains_key(node)));
+    let begun = begun.map(|begun| &begun.name);
+    lines.push(match begun {
+        None => format!("If those members are lost for good, run the command again with --confirm {name}"),
+        Some(begun) => format!(
+            "A recovery from this loss is already confirmed. The plan above, {name}, would recover a second time.\n\
+             To finish the confirmed recovery, run the command again with --confirm {begun}"
+        ),
+    });
+
+    let result = json!({
+        "phase": "Planned", "plan": name, "unfinished_plan": begun, "lost": lost, "responding": responding,
+        "partitions": partitions,
+    });
     format.result(lines.join("\n"), &result)
 }

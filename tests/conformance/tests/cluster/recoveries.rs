@@ -1,6 +1,7 @@
 //! Recovery from the survivors after the permanent loss of a quorum (D4, D14).
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use coterie_cli::local::{LocalCluster, Plan, sharded_groups};
@@ -85,6 +86,30 @@ fn d4_d14_the_command_recovers_only_a_lost_majority_for_an_administrator_who_con
 }
 
 #[test]
+fn d4_d14_the_command_makes_no_plan_while_a_survivor_hears_the_members_that_it_cannot_ask() {
+    run(async {
+        // Only the third member trusts the other cluster's administrator, so the command cannot ask the first two.
+        let prepare = || LocalCluster::prepare(&Plan::new(3)).expect("prepare a cluster");
+        let (cluster, other) = (prepare(), prepare());
+        let identity = other.access(0).identity;
+        let (own, both) = (cluster.access(0).identity.join("ca.pem"), identity.join("ca.pem"));
+        let read = |path: &Path| std::fs::read_to_string(path).expect("read");
+        std::fs::write(&both, read(&own) + &read(&both)).expect("write");
+        let file = cluster.member(2).config_file();
+        let config = read(&file).replace(own.to_str().expect("UTF-8"), both.to_str().expect("UTF-8"));
+        std::fs::write(file, config).expect("write");
+        start(&cluster, 0..3).await;
+
+        let recover = RecoverCommand(&cluster, &[2]);
+        let options = ["--identity", identity.to_str().expect("UTF-8")];
+        recover.prints(&options, 75, "member-3 still hears from it").await.expect("the cluster is healthy");
+
+        (0..2).try_for_each(|index| cluster.kill(index)).expect("kill");
+        eventually("there is a plan", || recover.prints(&options, 0, "only member-1, member-2 had")).await;
+    });
+}
+
+#[test]
 fn d4_d14_an_interrupted_command_is_repeated_and_lost_members_that_return_are_refused() {
     run(async {
         let cluster = start_cluster().await;
@@ -102,6 +127,7 @@ fn d4_d14_an_interrupted_command_is_repeated_and_lost_members_that_return_are_re
         let during = next_term(&cluster, 2).await;
         assert_eq!((before >> 32, during >> 32), (0, 1));
         command.kill().await.expect("kill");
+        assert_eq!(recover.plan("member-1, member-2").await, plan, "the advice is to finish, not to recover again");
 
         for index in [0, 1] {
             cluster.spawn(index).expect("start");
