@@ -20,6 +20,14 @@ OUTAGE_ERRORS = {
     *("member_unknown", "not_leader", "session_unknown", "stale_term", "token_unknown", "waiting_for_management_group"),
 }
 """What a call may return when its sidecar or the quorum is gone, or its claim is lost."""
+REJECTIONS = {"no_quorum", "overloaded", "shutting_down", "unreachable", "waiting_for_management_group"}
+"""The errors which promise that a write was not applied."""
+STOPPING_FAULTS = {"upgrade", "roll pods", "kill application"}
+"""These end their victims' applications, whose calls in flight then have neither an answer nor an error."""
+FAULTS_PER_RESYNC = 4
+"""A burst or a snapshot may cause a `resync`. A watch that cannot resume has one after nearly every fault."""
+TURN_SECONDS_MAX = 300
+"""A worker that waits longer for the leadership hangs. Its turn comes twice a minute."""
 
 
 @dataclass(frozen=True)
@@ -37,7 +45,7 @@ def check(*evidence: str) -> Callable[[Callable[[History], Violations]], Check]:
     return partial(Check, evidence)
 
 
-def highest_before(events: list[Event], field: str) -> Callable[[float], int]:
+def highest_before(events: list[Event], field: str) -> Callable[[float], float]:
     times = [event.at for event in events]
     highest = list(accumulate((getattr(event, field) for event in events), max, initial=0))
     return lambda time: highest[bisect_left(times, time)]
@@ -48,11 +56,28 @@ def excuses_at(history: History, time: float) -> list[Event]:
     return [excuse for excuse in history["excuse"] if since < excuse.at <= time]
 
 
-def is_excused(history: History, event: Event, activity: str) -> bool:
+def is_victim(history: History, pod: str, time: float) -> bool:
+    return any(pod in excuse.pods for excuse in excuses_at(history, time))
+
+
+def is_rebalanced(history: History, event: Event, claim: str) -> bool:
     """A victim that returns takes shards from the other pods of its tenant."""
-    excuses = excuses_at(history, event.at)
-    is_rebalanced = activity.startswith("shard") and any(event.tenant in excuse.tenants for excuse in excuses)
-    return is_rebalanced or any(event.pod in excuse.pods for excuse in excuses)
+    return claim.startswith("shard") and any(event.tenant in each.tenants for each in excuses_at(history, event.at))
+
+
+def unanswered_increments(history: History, increments: list[Event]) -> list[tuple[float, float]]:
+    """Returns from when to when each may have applied, ordered by the end. A worker has one increment in flight."""
+    errors = [error for error in history["error"] if error.activity == "count" and error.code not in REJECTIONS]
+    abandoned = [(error.at, error.pod) for error in errors]
+    for recovery in (each for each in history["recovery"] if each.name in STOPPING_FAULTS):
+        abandoned += [(excuse.at, pod) for excuse in excuses_at(history, recovery.at) for pod in excuse.pods]
+
+    last_answer = {pod: highest_before(each, "at") for (pod,), each in grouped(increments, "pod").items()}
+    return [
+        (last_answer[pod](time), next((each.at for each in history["recovery"] if each.at > time), math.inf))
+        for time, pod in sorted(abandoned)
+        if pod in last_answer
+    ]
 
 
 def inserts(history: History) -> list[Insert]:
@@ -91,9 +116,37 @@ def increments_apply_once_and_in_order(history: History) -> Violations:
             seen.add(each.sum)
 
 
+@check("increment", "recovery")
+def every_sum_has_its_own_increment(history: History) -> Violations:
+    """The bound `possible` is not enough: each increment that an outage loses would hide a later duplicate."""
+    for increments in grouped(history["increment"], "tenant").values():
+        unanswered = unanswered_increments(history, increments)
+        for earlier, later in pairwise(sorted(increments, key=lambda increment: increment.sum)):
+            # The answers with later sums may still be on their way.
+            if later.at > history["recovery"][-1].start:
+                break
+            for skipped in range(earlier.sum + 1, later.sum):
+                causes = [(start, end) for start, end in unanswered if start < later.at and earlier.sent < end]
+                if not causes:
+                    yield f"no increment explains the sum {skipped} before {later}"
+                    break
+                unanswered.remove(causes[0])
+
+
 @check("watched")
 def watches_deliver_each_change_once(history: History) -> Violations:
-    return (str(event) for event in history["watched"] if event.sum != event.previous + 1)
+    sent = {(each.tenant, each.sum): each.sent for each in history["increment"]}
+    for event in history["watched"]:
+        if event.sum != event.previous + 1:
+            yield str(event)
+        elif event.at < sent.get((event.tenant, event.sum), -math.inf):
+            yield f"{event} precedes its increment"
+
+    for (pod,), events in grouped(history["watched"], "pod").items():
+        resyncs = [later for earlier, later in pairwise(events) if later.previous != earlier.sum]
+        count = sum(not is_victim(history, pod, resync.at) for resync in resyncs)
+        if count > len(history["recovery"]) / FAULTS_PER_RESYNC:
+            yield f"{pod} got a resync in place of changes {count} times"
 
 
 @check("delivery", "accepted", "reply")
@@ -102,6 +155,11 @@ def sequences_run_whole_and_in_order(history: History) -> Violations:
         for earlier, later in pairwise(sorted(deliveries, key=lambda delivery: delivery.token)):
             if later.number < earlier.number or later.token == earlier.token:
                 yield f"{later} follows {earlier}"
+
+        # A paused worker reports its delivery late, so only a task's first delivery shows the order in time.
+        numbers = list(dict.fromkeys(delivery.number for delivery in deliveries))
+        if numbers != sorted(numbers):
+            yield f"the tasks started out of order: {deliveries}"
 
     delivered = grouped(history["delivery"], "tenant", "sequence", "number")
     # The tasks of the last minute may still be waiting.
@@ -112,17 +170,27 @@ def sequences_run_whole_and_in_order(history: History) -> Violations:
     yield from (f"{each} is another task's" for each in history["reply"] if each.reply != str(each.number))
 
 
+@check("delivery")
+def only_tasks_of_victims_run_again(history: History) -> Violations:
+    for deliveries in grouped(history["delivery"], "sequence", "number").values():
+        for earlier, later in pairwise(sorted(deliveries, key=lambda delivery: delivery.token)):
+            if not any(is_victim(history, earlier.pod, time) for time in (earlier.at, later.at)):
+                yield f"{later} repeats {earlier}"
+
+
 @check("grant", "recovery")
 def only_victims_lose_claims(history: History) -> Violations:
     for loss in (loss for loss in history["loss"] if loss.at > history["recovery"][0].start):
-        if not is_excused(history, loss, loss.claim):
+        if not is_victim(history, loss.pod, loss.at) and not is_rebalanced(history, loss, loss.claim):
             yield str(loss)
 
 
 @check("increment", "recovery")
 def only_victims_get_errors(history: History) -> Violations:
     for error in (error for error in history["error"] if error.at > history["recovery"][0].start):
-        if error.code not in OUTAGE_ERRORS or not is_excused(history, error, error.activity):
+        is_outage = error.code in OUTAGE_ERRORS and is_victim(history, error.pod, error.at)
+        is_fenced = error.code == "stale_term" and is_rebalanced(history, error, error.activity)
+        if not is_outage and not is_fenced:
             yield str(error)
 
 
@@ -163,6 +231,17 @@ def faults_take_effect(history: History) -> Violations:
 @check("recovery")
 def all_work_after_each_fault(history: History) -> Violations:
     return (str(recovery) for recovery in history["recovery"] if recovery.stalled)
+
+
+@check("grant", "recovery")
+def every_worker_gets_to_lead(history: History) -> Violations:
+    """A recovery needs only one leader in each tenant, and the wait for the leadership has no timeout."""
+    start, end = history["recovery"][0].start, history["recovery"][-1].at
+    for (pod,), grants in grouped(history["grant"], "pod").items():
+        turns = [grant.at for grant in grants if grant.claim == "leader"]
+        for earlier, later in pairwise([start, *turns, end]):
+            if later - earlier > TURN_SECONDS_MAX:
+                yield f"{pod} did not lead from {earlier:.0f} to {later:.0f}"
 
 
 @check("exit", "log")

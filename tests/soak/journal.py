@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections import defaultdict
 from collections.abc import Iterable
@@ -12,6 +13,8 @@ from types import SimpleNamespace
 from typing import Any
 
 FILE = "history.jsonl"
+WARNING = re.compile(r"Z +(WARN|ERROR) \S+: (.*?)(?: \w+=|$)")
+"""The level and the event of a sidecar's log line, without the fields."""
 
 Event = SimpleNamespace
 """Has `kind`, the time `at`, and the fields of its kind. test_checks.py has examples."""
@@ -42,8 +45,10 @@ def read(folder: Path) -> History:
             history[event.kind].append(event)
 
     for log in sorted(folder.glob("logs/*.log")):
-        panics = [line for line in log.read_text(errors="replace").splitlines() if "panicked" in line]
-        history["log"].append(Event(name=log.name, panics=panics))
+        logged = log.read_text(errors="replace").splitlines()
+        panics = [line for line in logged if "panicked" in line]
+        warnings = [" ".join(match.groups()) for match in map(WARNING.search, logged) if match]
+        history["log"].append(Event(name=log.name, panics=panics, warnings=warnings))
     return history
 
 

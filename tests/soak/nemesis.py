@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from random import Random
 from signal import SIGKILL, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
 from uuid import uuid4
@@ -195,10 +196,12 @@ class Nemesis:
             self._replace(sidecar)
         self._replace_pods(bed.pods)
 
+        # The version alone proves nothing, because a tree may have the same one as its latest release.
+        programs = {Path(f"/proc/{each.daemon.process.pid}/exe").readlink().name for each in bed.sidecars}
+        assert programs == {PRESENT}, f"the sidecars run {programs}"
         new = bed.veteran_member.metrics()["supported_machine_version"]
-        assert new > old, f"--released already has machine version {old:.0f}: name an earlier release"
         wait_until(lambda: all(each.metrics().get("machine_version") == new for each in bed.sidecars), "it rises", 1)
-        return f"the machine version rose from {old:.0f} to {new:.0f}"
+        return f"all run the new program, and the machine version went from {old:.0f} to {new:.0f}"
 
     def backup(self) -> str:
         written = {f"{pod.tenant.name}/1": pod.tenant.revision for pod in self._bed.pods}

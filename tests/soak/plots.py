@@ -13,7 +13,7 @@ from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from checks import inserts
+from checks import inserts, is_victim
 from journal import History, grouped
 from levels import seconds
 
@@ -47,11 +47,14 @@ class Panel:
         else:
             self.axes.set_ylim(0, self.axes.get_ylim()[1] * 1.05)
         lines = {str(line.get_label()): line for line in self.axes.lines}
-        self.axes.legend(lines.values(), lines, loc="center left", bbox_to_anchor=(1, 0.5), frameon=False)
+        self.axes.legend(
+            lines.values(), lines, loc="center left", bbox_to_anchor=(1, 0.5), frameon=False, labelspacing=0.2
+        )
 
 
-def gaps(times: Iterable[float]) -> Series:
-    return [(earlier, later - earlier) for earlier, later in pairwise(sorted(times))]
+def gaps(times: Iterable[float], end: float) -> Series:
+    """An outage that lasts until the end counts too."""
+    return [(earlier, later - earlier) for earlier, later in pairwise(sorted([*times, end]))]
 
 
 def draw_faults(panel: Panel, history: History) -> None:
@@ -64,16 +67,18 @@ def draw_faults(panel: Panel, history: History) -> None:
 
 
 def draw_service(leaders: Panel, latency: Panel, history: History) -> None:
-    writes = grouped(history["write"], "tenant", "claim")
+    writes, end = grouped(history["write"], "tenant", "claim"), history["memory"][-1].at
     for index, tenant in enumerate(history["start"][0].tenants):
-        leaders.line(f"tenant {tenant}", gaps(write.at for write in writes[tenant, "leader"]), max, f"C{index}")
-    leaders.line("PostgreSQL", gaps(insert.acknowledged for insert in inserts(history)), max, "C2")
+        leaders.line(f"tenant {tenant}", gaps((write.at for write in writes[tenant, "leader"]), end), max, f"C{index}")
+    leaders.line("PostgreSQL", gaps((insert.acknowledged for insert in inserts(history)), end), max, "C2")
     leaders.finish("Time without a leader that writes, in seconds")
 
-    durations = [(each.sent, 1_000 * (each.at - each.sent)) for each in history["increment"]]
+    # A victim's latency is the length of its own pause or start.
+    spared = [each for each in history["increment"] if not is_victim(history, each.pod, each.at)]
+    durations = [(each.sent, 1_000 * (each.at - each.sent)) for each in spared]
     latency.line("slowest", durations, max, "C1")
     latency.line("median", durations, median, "C0")
-    latency.finish("Latency of an increment, in milliseconds", logarithmic=True)
+    latency.finish("Latency of an increment, without the faults' victims, in milliseconds", logarithmic=True)
 
 
 def draw_usage(panels: list[Panel], history: History) -> None:
@@ -102,7 +107,7 @@ def draw(history: History, folder: Path) -> None:
         draw_faults(faults, history)
         draw_service(leaders, latency, history)
         draw_usage(usage, history)
-        usage[-1].axes.set(xlim=(0, seconds(history) / 60), xlabel="Minutes. The shaded part must be level.")
+        usage[-1].axes.set(xlim=(0, seconds(history) / 60), xlabel="Minutes. The floors are those of the shaded part.")
 
         figure.savefig(folder / "soak.svg", metadata={"Date": None})
         figure.savefig(folder / "soak.png")

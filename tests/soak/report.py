@@ -24,6 +24,8 @@ def report(folder: Path) -> int:
     print(f"\n{minutes:.0f} minutes with seed {history['start'][0].seed}{'' if history['end'] else ', UNFINISHED'}")
     print(f"{len(history['effect'])} faults, {len(inserts(history))} rows of PostgreSQL")
     print("failed calls:", dict(Counter(error.code for error in history["error"])))
+    warnings = Counter(warning for log in history["log"] for warning in log.warnings).most_common()
+    print("warnings of the sidecars:", *(f"{count:5} {warning}" for warning, count in warnings), sep="\n  ")
     print(f"floors in each third of the last {minutes * 2 / 3:.0f} minutes:", *levels(history), sep="\n  ")
 
     failed = 0

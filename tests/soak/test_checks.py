@@ -7,6 +7,7 @@ import pytest
 import checks
 import levels
 from journal import FILE, Event, Journal, read
+from plots import gaps
 
 ALL = checks.CHECKS + levels.LEVEL_CHECKS
 HOUR = 3_600
@@ -33,6 +34,7 @@ def history():
     add("loss", 31, claim="leader")
     add("loss", 38, claim="shard-1", pod="java")
     add("error", 31, activity="count", code="unreachable")
+    add("error", 38, activity="shard-1", code="stale_term", pod="java")
     add("recovery", 40, name="kill pod", start=30, end=39, stalled=[])
 
     for number, at, pod in [(1, 1, "go"), (2, 35, "java")]:
@@ -44,6 +46,8 @@ def history():
         add("accepted", at * 10, sequence="s", number=number)
         add("delivery", at * 10, sequence="s", number=number, token=number)
         add("reply", at * 10, number=number, reply=str(number))
+    add("delivery", 29, sequence="redelivered", number=3, token=3)
+    add("delivery", 36, sequence="redelivered", number=3, token=4, pod="java")
     add("fenced", 39)
     add("burst", 45, expected="ok", outcomes={"ok": 1_000})
 
@@ -70,11 +74,20 @@ FORGERIES = {
         ("increment", 1, {"sum": 3}),
         ("increment", 0, {"sum": 3, "possible": 3}),
     ],
-    checks.watches_deliver_each_change_once: [("watched", 1, {"sum": 1}), ("watched", 1, {"sum": 3})],
+    checks.every_sum_has_its_own_increment: [("increment", 1, {"sum": 3, "possible": 9, "sent": 24, "at": 25})],
+    checks.watches_deliver_each_change_once: [
+        ("watched", 1, {"sum": 1}),
+        ("watched", 1, {"sum": 3}),
+        ("watched", 1, {"at": 34}),
+        ("watched", 1, {"previous": 5, "sum": 6, "at": 45}),
+    ],
+    checks.only_tasks_of_victims_run_again: [("delivery", 2, {"pod": "rust"}), ("delivery", 3, {"at": 45})],
+    checks.every_worker_gets_to_lead: [("recovery", 1, {"at": 320})],
     checks.sequences_run_whole_and_in_order: [
         ("delivery", 0, {"token": 3}),
         ("delivery", 0, {"token": 2}),
         ("delivery", 0, {"tenant": "billing"}),
+        ("delivery", 2, {"sequence": "s", "number": 0, "token": 0}),
         ("accepted", 0, {"number": 0}),
         ("reply", 0, {"reply": "2"}),
     ],
@@ -84,7 +97,11 @@ FORGERIES = {
         ("loss", 0, {"pod": "java"}),
         ("loss", 1, {"tenant": "billing"}),
     ],
-    checks.only_victims_get_errors: [("error", 0, {"at": 12}), ("error", 0, {"code": "internal"})],
+    checks.only_victims_get_errors: [
+        ("error", 0, {"at": 12}),
+        ("error", 0, {"code": "internal"}),
+        ("error", 1, {"code": "no_quorum"}),
+    ],
     checks.bursts_are_served: [("burst", 0, {"outcomes": {"ok": 999, "no_quorum": 1}})],
     checks.postgres_loses_no_row: [("rows", 0, {"added": [1, 3]}), ("rows", 0, {"removed": [1]})],
     checks.postgres_has_one_primary: [("inserts", 1, {"inserts": [insert(2, 46)]})],
@@ -121,6 +138,40 @@ def test_a_slow_leak_of_one_process_shows_under_a_sawtooth(history, resource, na
             sample.value += per_hour * sample.at / HOUR
     [violation] = levels.memory_files_and_disk_are_level(history)
     assert violation.startswith(f"{resource} of {name}") and violation.endswith("rises")
+
+
+@pytest.mark.parametrize(
+    ("fault", "code", "skips_at", "violations"),
+    [
+        ("kill sidecar", "unknown", [33], 0),
+        ("kill application", "unreachable", [33], 0),
+        ("kill sidecar", "unreachable", [33], 1),
+        ("kill sidecar", "unknown", [33, 35], 1),
+        ("kill sidecar", "unknown", [25], 1),
+        ("kill sidecar", "unknown", [45], 1),
+    ],
+)
+def test_an_unanswered_increment_explains_one_sum_during_its_fault(history, fault, code, skips_at, violations):
+    history["recovery"][1].name, history["error"][0].code = fault, code
+    history["recovery"].append(Event(name="backup", start=50, at=60))
+    history["increment"] = [
+        Event(tenant="shop", pod="go", sent=at - 0.1, at=at, sum=at + sum(skip <= at for skip in skips_at))
+        for at in range(1, 50)
+    ]
+    assert len(checks.every_sum_has_its_own_increment(history)) == violations
+
+
+def test_an_outage_that_never_ends_is_plotted():
+    assert gaps([1, 2], end=60) == [(1, 1), (2, 58)]
+
+
+def test_warnings_are_read_without_their_fields(tmp_path):
+    Journal(tmp_path).close()
+    (tmp_path / "logs").mkdir()
+    lines = ["00Z  INFO a::b: started", "01Z  WARN a::b: member is slow part=link delay_ms=5", "02Z ERROR a: disk full"]
+    (tmp_path / "logs/member.log").write_text("\n".join(lines))
+
+    assert read(tmp_path)["log"][0].warnings == ["WARN member is slow", "ERROR disk full"]
 
 
 def test_the_folder_of_a_killed_run_is_read_with_its_panics(tmp_path):

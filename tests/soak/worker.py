@@ -20,6 +20,7 @@ from uuid import uuid4
 from protocol import Call, Driver, Failure
 from sdk import Client, Fence, Guard, ShardCallback
 
+from checks import REJECTIONS
 from journal import Journal
 
 TIMEOUT_MS = 10_000
@@ -29,8 +30,8 @@ TERM_SECONDS, BEAT_SECONDS = 5, 0.2
 BALLAST = "x" * 16_384
 """Ten workers fill a segment of the log with it in less than two minutes."""
 BURST = 1_000
-REJECTIONS = {"no_quorum", "overloaded", "shutting_down", "unreachable", "waiting_for_management_group"}
-"""The errors which promise that a write was not applied."""
+TASK_NUMBERS = itertools.count()
+"""No two tasks have the same number, so a reply that reaches the wrong sequence shows."""
 
 
 @dataclass
@@ -250,15 +251,15 @@ class Worker:
 
     async def _produce(self) -> None:
         """Submits a new sequence, and waits for its replies."""
-        sent, sequence, tasks = time.monotonic(), uuid4().hex, []
+        sent, sequence, tasks = time.monotonic(), uuid4().hex, {}
         queue = self._client.group("owners").queue()
         with self._recording_errors("produce"):
-            for number in range(3):
+            for number in itertools.islice(TASK_NUMBERS, 3):
                 task = await queue.submit(str(number), sequence=sequence, complete_when="replied", max_attempts=100)
                 self._record("accepted", sequence=sequence, number=number)
-                tasks.append(task)
+                tasks[number] = task
 
-        for number, task in enumerate(tasks):
+        for number, task in tasks.items():
             with self._recording_errors("produce"), self._forgetting(task["handle"]):
                 self._record("reply", number=number, reply=await task.end())
                 self.progress["produce"] = sent
