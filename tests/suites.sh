@@ -48,7 +48,8 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   $1 7 'conformance on all wires' make test-suites
   $1 7 'installation of the SDKs' as_root make test-install-short
   $1 5 'more real faults' as_root make chaos
-  $1 18 'soak: each fault once' make soak MINUTES=0 "SEED=$seed"
+  # The soak itself needs an optimized sidecar, whose build does not fit.
+  $1 2 'checks of the soak' tests/soak/test.sh
 
   $1 9 'simulator: fixed seeds' make test-sim
   $1 8 'simulator: fresh seeds' make sim SEEDS=8 "FROM=$seed"
