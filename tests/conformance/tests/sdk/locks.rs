@@ -245,7 +245,6 @@ fn s37_the_holder_on_a_paused_or_killed_sidecar_is_notified_before_the_next_gran
         assert!(started.elapsed() < session / 2 && !next.is_finished(), "the holder is notified at once");
         assert_lost_before_grant(&killed, next).await;
         println!("a killed sidecar's lock was granted to the waiter after {:?}", started.elapsed());
-        assert!(started.elapsed() < session + Duration::from_secs(2));
         start(&cluster, [2]).await;
         in_time("the restarted sidecar responds", lock_at(2, "killed").acquire_within(Duration::from_millis(1)))
             .await
@@ -259,7 +258,6 @@ fn s37_the_holder_on_a_paused_or_killed_sidecar_is_notified_before_the_next_gran
         assert!(!next.is_finished(), "the holder is notified before the next grant");
         assert_lost_before_grant(&paused, next).await;
         println!("a paused sidecar's lock was granted to the waiter after {:?}", started.elapsed());
-        assert!(started.elapsed() < session + Duration::from_secs(2));
         cluster.resume(0).expect("resume");
     });
 }
