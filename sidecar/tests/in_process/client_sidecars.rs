@@ -2,17 +2,21 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_core::command::{Command, RegistryOp};
-use coterie_core::{PartitionId, version};
-use coterie_env::{Env, Listener, Network, Stream};
+use coterie_core::{PartitionId, QueueId, version};
+use coterie_env::{Clock, Env, Listener, Network, Stream};
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use coterie_proto::{peer, v1};
+use coterie_sidecar::applications::tasks::QueueAddress;
 use coterie_sidecar::{Deadline, Node};
+use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use crate::broken_link::until;
+use crate::common::operations::Operations;
 use crate::common::{Sidecar, begin_client, groups_at};
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -37,6 +41,22 @@ impl Network for OneWayNetwork {
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         coterie_env::real().network.listen(address).await
+    }
+}
+
+/// A clock that skips time, as it seems to do for a process that was paused.
+struct SkippingClock {
+    real: Arc<dyn Clock>,
+    skipped_ms: AtomicU64,
+}
+
+impl Clock for SkippingClock {
+    fn monotonic_ms(&self) -> u64 {
+        self.real.monotonic_ms() + self.skipped_ms.load(Ordering::Relaxed)
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.real.wall_ms()
     }
 }
 
@@ -69,6 +89,39 @@ async fn a_sidecar_that_hears_no_confirmations_loses_its_lead_to_another() {
             tokio::time::sleep(Duration::from_millis(20)).await; // waits for a condition
         }
         assert!(!deaf.self_(request).await.unwrap().into_inner().leads);
+    };
+    tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_sidecar_past_its_deadline_delivers_a_task_only_after_a_keep_alive() {
+    let scenario = async {
+        let member = ready_member().await;
+        let clock = Arc::new(SkippingClock { real: coterie_env::real().clock, skipped_ms: AtomicU64::new(0) });
+        let env = Env { clock: clock.clone(), ..coterie_env::real() };
+        let (client, _) = begin_client(env, "pod", &member.node, 5_000).await;
+        let create = v1::CreateGroupRequest { group: "crew".into(), ..Default::default() };
+        member.groups().await.create(create).await.unwrap();
+
+        let (backend, queue) = (client.api_backend(), QueueId { group: "crew".into(), queue: "mail".into() });
+        let partition = backend.router.locate(None, &(&queue.group).into()).unwrap().partition;
+        let address = QueueAddress { generation: backend.cluster_view.generation(&partition), partition, queue };
+        let deadline = Deadline::for_request(&backend.env);
+        let mut consumer = backend.tasks.consume(&address, None, 1, None, None, deadline).await.unwrap();
+
+        let submit = v1::SubmitRequest {
+            group: "crew".into(),
+            queue: "mail".into(),
+            value: "hello".into(),
+            ..Default::default()
+        };
+        let producer = Operations::open(&member).await;
+        producer.send([(1, v1::operation::Request::Submit(submit))]).await;
+        until(|| !consumer.tasks.is_empty()).await;
+
+        clock.skipped_ms.store(5_000, Ordering::Relaxed);
+        assert!(consumer.next().now_or_never().is_none());
+        assert_eq!(consumer.next().await.unwrap().0.value, "hello");
     };
     tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
 }

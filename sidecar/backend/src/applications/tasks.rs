@@ -22,7 +22,7 @@ use coterie_core::command::{
 use coterie_core::{
     ConsumerId, ErrorCode, EventId, MemberId, PartitionId, QueueId, Rejection, RequestId, Revision, TaskId, version,
 };
-use coterie_env::Env;
+use coterie_env::{Clock, Env};
 use coterie_replication::ReadKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -101,6 +101,9 @@ enum FeedProgress {
 pub struct Consumer {
     /// The tasks delivered to it.
     pub tasks: mpsc::UnboundedReceiver<DeliveredTask>,
+    /// The task that waits for a keep-alive.
+    held_back: Option<DeliveredTask>,
+    clock: Arc<dyn Clock>,
     session: Session,
     _guard: ConsumerGuard,
     _silence_watch: Option<DropGuard>,
@@ -108,11 +111,20 @@ pub struct Consumer {
 
 impl Consumer {
     /// Returns the next task, or `None` once the session is lost, the queue is gone or the application was silent.
+    ///
+    /// Past the session's deadline, a task waits for a keep-alive, because another consumer may have run it by then.
     pub async fn next(&mut self) -> Option<DeliveredTask> {
+        let delivery = async {
+            if self.held_back.is_none() {
+                self.held_back = Some(self.tasks.recv().await?);
+            }
+            self.session.status().wait_for(|status| status.valid_until_ms > self.clock.monotonic_ms()).await.ok()?;
+            self.held_back.take()
+        };
         tokio::select! {
             biased;
             _ = self.session.lost() => None,
-            delivery = self.tasks.recv() => delivery,
+            delivery = delivery => delivery,
         }
     }
 }
@@ -212,7 +224,17 @@ impl Tasks {
             self.with_feed(address, Revision(consumer.0), |feed| feed.consumers.insert(consumer, local));
 
             match self.set_first_credit(&guard, credit, deadline).await {
-                Ok(()) => return Ok(Consumer { tasks, session, _guard: guard, _silence_watch: silence_watch }),
+                Ok(()) => {
+                    let (held_back, clock) = (None, Arc::clone(&self.0.env.clock));
+                    return Ok(Consumer {
+                        tasks,
+                        held_back,
+                        clock,
+                        session,
+                        _guard: guard,
+                        _silence_watch: silence_watch,
+                    });
+                }
                 // The session ended between the two writes.
                 Err(rejection) if rejection.code == ErrorCode::ConsumerUnknown && !deadline.passed(&self.0.env) => {}
                 Err(rejection) => return Err(rejection),
