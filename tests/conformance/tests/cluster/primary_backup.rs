@@ -10,6 +10,10 @@ use coterie_conformance::wire::primitives::{Primitives as _, acquire, get, put};
 use coterie_conformance::{Grpc, Wire, eventually, run};
 use coterie_core::config::builder::{Builder, Group, Profile};
 use coterie_proto::v1;
+use futures_util::{StreamExt as _, stream};
+
+/// One at a time, each of 1,000 calls would wait for several processes to get a core.
+const CALLS_IN_FLIGHT: usize = 32;
 
 async fn data_partitions(cluster: &LocalCluster, index: usize) -> Vec<v1::PartitionStatus> {
     let status = grpc(cluster, index).status().await.expect("status");
@@ -64,12 +68,13 @@ async fn write_until_stopped(wire: Grpc, map: &str, stop: Arc<AtomicBool>) -> (u
 }
 
 async fn assert_has_keys(wire: &Grpc, map: &str, keys: usize) {
-    for key in 0..keys {
+    let check = async |key: usize| {
         let found = eventually("a member responds", || async {
             wire.entry(get(&map_of(map, key), &key.to_string())).await.map_err(|failure| failure.to_string())
         });
         assert_eq!(found.await.entry.map(|entry| entry.value), Some("v".into()), "{key} of {keys}");
-    }
+    };
+    stream::iter(0..keys).for_each_concurrent(CALLS_IN_FLIGHT, check).await;
 }
 
 #[test]
@@ -83,9 +88,10 @@ fn s115_s116_s118_no_acknowledged_write_is_lost_while_members_are_killed_in_turn
         wait_until_settled(&cluster, 0, None).await;
         let first = grpc(&cluster, 0);
         let started = Instant::now();
-        for key in 0..1_000 {
+        let write = async |key: usize| {
             first.put(put(&map_of("before", key), &key.to_string(), "v")).await.expect("put");
-        }
+        };
+        stream::iter(0..1_000).for_each_concurrent(CALLS_IN_FLIGHT, write).await;
         println!("1,000 keys in {:?}", started.elapsed());
         let stop = Arc::new(AtomicBool::new(false));
         let started = Instant::now();
