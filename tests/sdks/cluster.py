@@ -99,9 +99,18 @@ class Cluster:
 
     async def data_leader(self) -> Sidecar:
         """Returns the member that leads the one partition with the scenarios' data."""
-        status = await self.sidecars("members")[0].http("GET", "/v1/status")
-        [partition] = status["partition_groups"][-1]["partitions"]
-        return self._sidecars[partition["leader"]]
+        leader = ""
+
+        # A member that has just restarted may serve before its own replica has heard from the leader.
+        async def is_known() -> bool:
+            nonlocal leader
+            status = await self.sidecars("members")[0].http("GET", "/v1/status")
+            [partition] = status["partition_groups"][-1]["partitions"]
+            leader = partition["leader"]
+            return bool(leader)
+
+        await until(is_known, True)
+        return self._sidecars[leader]
 
     async def recover(self) -> None:
         """Resumes the paused sidecars, and waits until all serve again."""
