@@ -37,7 +37,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use self::entry_turns::EntryTurns;
-use self::orphans::{InFlightAcquire, Sweeps};
+use self::orphans::Sweeps;
 use self::requests::{TrackedRequest, TrackedRequests};
 use self::tokens::HolderWatch;
 use crate::applications::liveness::Liveness;
@@ -215,7 +215,6 @@ struct LockClaim {
     acquire: LockRequest,
     /// Tracked from before the command is sent, so that the attempt notices any background release of its token.
     tracked: Option<Arc<TrackedRequest>>,
-    _in_flight: InFlightAcquire,
 }
 
 impl Claim for LockClaim {
@@ -262,7 +261,7 @@ impl Claim for LockClaim {
     }
 
     fn abandon(self, attempt: ClaimAttempt, outcome: ClaimOutcome) {
-        let Self { locks, acquire, tracked: _, _in_flight } = self;
+        let Self { locks, acquire, tracked: _ } = self;
         match outcome {
             // A request that was resent through another sidecar may be held there.
             Ok((_, Reply::LockRequest(LockRequestView { lock, token, session, state })))
@@ -317,7 +316,7 @@ impl Locks {
             0 => None,
             _ => Some(self.0.entry_turns.take(&acquire.partition, deadline.remaining(env)).await?),
         };
-        let claim = LockClaim { locks: self.clone(), _in_flight: self.track_acquire(&acquire), acquire, tracked: None };
+        let claim = LockClaim { locks: self.clone(), acquire, tracked: None };
         let (guard, state, session) = self.0.sessions.claim(claim, Some(request), deadline).await?;
         drop(turn);
 

@@ -13,60 +13,31 @@ use std::sync::{Mutex, MutexGuard};
 
 use coterie_core::command::{Command, LockOp, Query, QueryResult};
 use coterie_core::machine::Machine;
-use coterie_core::{LockName, PartitionId, Rejection, RequestId, Revision, SessionId, Token};
+use coterie_core::{LockName, PartitionId, Revision, SessionId, Token};
 use coterie_replication::ReadKind;
 
-use super::{LockRequest, Locks, TokenKey};
+use super::{Locks, TokenKey};
 use crate::applications::sessions::Session;
 use crate::base::deadline::Deadline;
-use crate::base::rejections::unexpected_reply;
-use crate::base::retry::{Backoff, is_transient};
+use crate::base::retry::Backoff;
 
-type AcquireKey = (RequestId, PartitionId, LockName);
+type SweepKey = (PartitionId, LockName, SessionId);
 
+/// The running sweeps, and whether another request has expired since each began.
 #[derive(Default)]
-pub(super) struct Sweeps(Mutex<SweepState>);
-
-#[derive(Default)]
-struct SweepState {
-    /// The number of attempts whose outcome is open, for each request.
-    in_flight: BTreeMap<AcquireKey, usize>,
-    /// The running sweeps, and whether another request has expired since each began.
-    running: BTreeMap<(PartitionId, LockName, SessionId), bool>,
-}
-
-/// Counts an acquire as in flight until it is dropped.
-pub(super) struct InFlightAcquire {
-    locks: Locks,
-    key: AcquireKey,
-}
-
-impl Drop for InFlightAcquire {
-    fn drop(&mut self) {
-        let in_flight = &mut self.locks.sweeps().in_flight;
-        if let Some((key, attempts @ 2..)) = in_flight.remove_entry(&self.key) {
-            in_flight.insert(key, attempts - 1);
-        }
-    }
-}
+pub(super) struct Sweeps(Mutex<BTreeMap<SweepKey, bool>>);
 
 impl Locks {
-    pub(super) fn track_acquire(&self, acquire: &LockRequest) -> InFlightAcquire {
-        let key = (acquire.request, acquire.partition.clone(), acquire.lock.clone());
-        *self.sweeps().in_flight.entry(key.clone()).or_default() += 1;
-        InFlightAcquire { locks: self.clone(), key }
-    }
-
     /// Sweeps a lock in the background. Requests that expire during a sweep share the next one.
     pub(super) fn release_orphans(&self, partition: PartitionId, lock: LockName, session: Session) {
         let (this, key) = (self.clone(), (partition, lock, session.id()));
-        if self.sweeps().running.insert(key.clone(), true).is_some() {
+        if self.sweeps().insert(key.clone(), true).is_some() {
             return;
         }
 
         self.spawn("lock-sweep", async move {
             let is_due = || {
-                let running = &mut this.sweeps().running;
+                let mut running = this.sweeps();
                 let is_due = running.remove(&key) == Some(true);
                 if is_due {
                     running.insert(key.clone(), false);
@@ -78,23 +49,21 @@ impl Locks {
                     biased;
                     _ = session.lost() => {}
                     () = this.0.stopping.cancelled() => {}
-                    swept = this.sweep(&key.0, &key.1, &session) => {
-                        if let Err(rejection) = swept {
-                            tracing::warn!(lock = %key.1, %rejection, "search for orphaned lock tokens failed");
-                        }
-                    }
+                    () = this.sweep(&key.0, &key.1, &session) => {}
                 }
             }
         });
     }
 
-    async fn sweep(&self, partition: &PartitionId, lock: &LockName, session: &Session) -> Result<(), Rejection> {
-        let (revision, mut tokens) = self.read_tokens(partition, lock).await?;
+    async fn sweep(&self, partition: &PartitionId, lock: &LockName, session: &Session) {
+        let (revision, mut tokens) = self.read_tokens(partition, lock).await;
         if tokens.is_empty() {
-            return Ok(());
+            return;
         }
         let claims = self.wait_for_claim_ids(partition, session, revision).await;
-        self.wait_for_acquires(partition, lock).await;
+        if !self.0.sessions.wait_for_claims_in_flight(partition).await {
+            return;
+        }
 
         tokens.retain(|&token| {
             let key = TokenKey { partition: partition.clone(), lock: lock.clone(), token };
@@ -107,23 +76,22 @@ impl Locks {
             let command = Command::Lock { name: lock.clone(), op: LockOp::Release(token) };
             self.0.sessions.end_unowned_claim(partition.clone(), command, self.0.router.mint(), session.clone());
         }
-        Ok(())
     }
 
-    /// Returns the tokens of all holders and waiters, and the revision of the read.
-    async fn read_tokens(&self, partition: &PartitionId, lock: &LockName) -> Result<(Revision, Vec<Token>), Rejection> {
+    /// Returns the tokens of all holders and waiters, and the revision of the read. Retries even a denial: either the access
+    /// returns, or the session expires.
+    async fn read_tokens(&self, partition: &PartitionId, lock: &LockName) -> (Revision, Vec<Token>) {
         let mut backoff = Backoff::default();
         loop {
             let (query, deadline) = (Query::Lock(lock.clone()), Deadline::for_request(&self.0.env));
             match self.0.router.read(partition, query, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {
                 Ok(QueryResult::Lock(view)) => {
                     let waiters = view.waiting.iter().map(|(token, _)| token);
-                    return Ok((view.revision, view.held_tokens().iter().chain(waiters).copied().collect()));
+                    return (view.revision, view.held_tokens().iter().chain(waiters).copied().collect());
                 }
-                Ok(_) => return Err(unexpected_reply("reading a lock")),
-                Err(rejection) if is_transient(rejection.code) => backoff.wait(&self.0.stopping).await,
-                Err(rejection) => return Err(rejection),
+                other => tracing::debug!(%lock, rejection = ?other.err(), "search for orphaned lock tokens failed"),
             }
+            backoff.wait(&self.0.stopping).await;
         }
     }
 
@@ -142,19 +110,7 @@ impl Locks {
         }
     }
 
-    /// Waits for the lock's requests that are in flight at the call, including their retries.
-    async fn wait_for_acquires(&self, partition: &PartitionId, lock: &LockName) {
-        let is_of_lock = |key: &&AcquireKey| (&key.1, &key.2) == (partition, lock);
-        let mut requests: Vec<_> = self.sweeps().in_flight.keys().filter(is_of_lock).cloned().collect();
-
-        let mut backoff = Backoff::default();
-        while !requests.is_empty() {
-            backoff.wait(&self.0.stopping).await;
-            requests.retain(|key| self.sweeps().in_flight.contains_key(key));
-        }
-    }
-
-    fn sweeps(&self) -> MutexGuard<'_, SweepState> {
+    fn sweeps(&self) -> MutexGuard<'_, BTreeMap<SweepKey, bool>> {
         self.0.sweeps.0.lock().expect("no panic while the lock is held")
     }
 }

@@ -20,29 +20,10 @@ use crate::base::rejections::unexpected_reply;
 use crate::base::retry::Backoff;
 use crate::routing::location::GroupAddress;
 
-/// Counts a join as in flight until it is dropped. Do not drop it while the membership table is locked.
-struct InFlightJoin {
-    presences: Presences,
-    address: GroupAddress,
-}
-
-impl Drop for InFlightJoin {
-    fn drop(&mut self) {
-        let mut table = self.presences.table();
-        if let Some(count) = table.joining.get_mut(&self.address) {
-            *count -= 1;
-            if *count == 0 {
-                table.joining.remove(&self.address);
-            }
-        }
-    }
-}
-
 /// A join as a claim on the session.
 struct JoinClaim {
     presences: Presences,
     join: JoinParams,
-    in_flight: InFlightJoin,
 }
 
 impl Claim for JoinClaim {
@@ -95,14 +76,12 @@ impl Claim for JoinClaim {
     }
 
     fn abandon(self, attempt: ClaimAttempt, outcome: ClaimOutcome) {
-        let Self { presences, join, in_flight } = self;
+        let Self { presences, join } = self;
         match outcome {
             Ok((revision, Reply::Joined(joined))) if is_on_session(&joined.1, joined.0, &attempt.session) => {
                 drop(presences.add_membership(&join, attempt.session, revision, joined.0, &joined.1));
             }
             Err(rejection) if rejection.code == ErrorCode::Expired => {
-                // The sweep waits for all joins in flight.
-                drop(in_flight);
                 presences.remove_orphans(join.location.group_address(), attempt.session);
             }
             Ok(_) | Err(_) => {}
@@ -145,18 +124,12 @@ impl Presences {
         let location = inner.router.record_as(&join.location, ReplicationOptions::default(), join.deadline).await?;
         let join = JoinParams { location, ..join };
         let (request, is_minted, deadline) = (join.request, join.minted, join.deadline);
-        let claim = JoinClaim { presences: self.clone(), in_flight: self.track_join(&join), join };
+        let claim = JoinClaim { presences: self.clone(), join };
         let joined = inner.sessions.claim(claim, Some(request), deadline).await;
         joined.map_err(|rejection| join_error(&rejection, is_minted))
     }
 
-    fn track_join(&self, join: &JoinParams) -> InFlightJoin {
-        let address = join.location.group_address();
-        *self.table().joining.entry(address.clone()).or_default() += 1;
-        InFlightJoin { presences: self.clone(), address }
-    }
-
-    /// Removes a group's orphans: members on this session without a local membership. Waits for the group's joins in
+    /// Removes a group's orphans: members on this session without a local membership. Waits for the joins in
     /// flight, whose members have no membership yet. Stops when the session is lost.
     fn remove_orphans(&self, address: GroupAddress, session: Session) {
         let this = self.clone();
@@ -164,14 +137,13 @@ impl Presences {
             let mut backoff = Backoff::default();
             while !session.is_lost() && !this.0.stopping.is_cancelled() {
                 match this.find_orphans(&address, session.id()).await {
-                    Ok(Some(orphans)) if orphans.is_empty() => return,
-                    Ok(Some(orphans)) => {
+                    Ok(orphans) if orphans.is_empty() => return,
+                    Ok(orphans) => {
                         for member in orphans {
                             tracing::warn!(group = %address.1, member = member.0, "removing orphaned group member");
                             this.leave_once(&address.0, &address.1, member).await;
                         }
                     }
-                    Ok(None) => {}
                     Err(rejection) if is_already_gone(rejection.code) => return,
                     Err(rejection) => {
                         tracing::debug!(group = %address.1, %rejection, "search for orphaned group members failed")
@@ -182,21 +154,17 @@ impl Presences {
         });
     }
 
-    /// Returns `None` while a join is in flight.
-    async fn find_orphans(
-        &self,
-        address: &GroupAddress,
-        session: SessionId,
-    ) -> Result<Option<Vec<MemberId>>, Rejection> {
+    async fn find_orphans(&self, address: &GroupAddress, session: SessionId) -> Result<Vec<MemberId>, Rejection> {
         let Some(view) = self.0.router.read_group(&address.0, &address.1).await? else {
-            return Ok(Some(Vec::new()));
+            return Ok(Vec::new());
         };
-        let table = self.table();
-        if table.joining.contains_key(address) {
-            return Ok(None);
+        if !self.0.sessions.wait_for_claims_in_flight(&address.0).await {
+            return Err(shutting_down());
         }
+
+        let table = self.table();
         let local = table.memberships.get(address);
-        Ok(Some(orphans(&view, session, |member| local.is_some_and(|local| local.contains_key(&member)))))
+        Ok(orphans(&view, session, |member| local.is_some_and(|local| local.contains_key(&member))))
     }
 
     /// Removes, in the background, a member that a join created and this sidecar will not hold.

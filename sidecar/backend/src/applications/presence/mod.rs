@@ -85,8 +85,6 @@ struct Inner {
 struct MembershipTable {
     memberships: BTreeMap<GroupAddress, BTreeMap<MemberId, Arc<Membership>>>,
     reflectors: BTreeMap<GroupAddress, Weak<GroupReflector>>,
-    /// The number of joins in flight, whose members may exist without a membership yet.
-    joining: BTreeMap<GroupAddress, usize>,
     /// The sidecar is draining and adds no membership that could be given work.
     is_closed: bool,
 }

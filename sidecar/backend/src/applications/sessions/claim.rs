@@ -23,6 +23,7 @@ use coterie_core::{ErrorCode, PartitionId, Rejection, RequestId, Revision, versi
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Session, Sessions};
+use super::in_flight::InFlightClaim;
 use crate::base::deadline::Deadline;
 use crate::base::retry::{Backoff, is_transient, may_be_stale_request_id};
 
@@ -81,12 +82,13 @@ pub(crate) trait Claim: Send + Sync + 'static {
 struct PendingClaim<'a, C: Claim> {
     sessions: &'a Sessions,
     unresolved: Option<(C, ClaimAttempt)>,
+    in_flight: Option<InFlightClaim>,
 }
 
 impl<C: Claim> Drop for PendingClaim<'_, C> {
     fn drop(&mut self) {
         if let Some((claim, attempt)) = self.unresolved.take() {
-            let resolve = self.sessions.clone().resolve_claim(claim, attempt);
+            let resolve = self.sessions.clone().resolve_claim(claim, attempt, self.in_flight.take());
             self.sessions.parts.env.spawn.spawn("claim-resolve", Box::pin(resolve));
         }
     }
@@ -100,6 +102,8 @@ impl Sessions {
         request: Option<RequestId>,
         deadline: Deadline,
     ) -> Result<C::Guard, Rejection> {
+        let in_flight = request.map(|request| self.in_flight.track(claim.partition(), request));
+        let mut pending = PendingClaim { sessions: self, unresolved: None, in_flight };
         let mut is_bound = request.is_none();
         loop {
             let session = self.get_or_open(claim.partition(), deadline).await?;
@@ -111,7 +115,6 @@ impl Sessions {
             let attempt = ClaimAttempt { session, request, is_bound };
             claim.prepare(&attempt);
 
-            let mut pending = PendingClaim { sessions: self, unresolved: None };
             let (proposed, attempt) = pending.unresolved.insert((claim, attempt));
             let outcome = match proposed.propose(attempt, deadline).await {
                 Err(rejection) if rejection.code == ErrorCode::Unknown => return Err(rejection),
@@ -143,6 +146,12 @@ impl Sessions {
         }
     }
 
+    /// Waits for the partition's joins and acquires that are in flight at the call, including their retries. Later ones do not
+    /// count, so a busy application cannot prolong the wait. Returns false if the process stops first.
+    pub(crate) async fn wait_for_claims_in_flight(&self, partition: &PartitionId) -> bool {
+        self.in_flight.wait(partition, &self.parts.stopping).await
+    }
+
     /// Sends, in the background, the command that ends a claim which this sidecar will not hold. For another sidecar's,
     /// `request` must be the [undo ID](RequestId::undo_id). Stops when the session is lost, because the partition may then
     /// have started anew, and may reuse the claim's ID.
@@ -167,7 +176,7 @@ impl Sessions {
     }
 
     /// Resends an attempt until its outcome is known. Stops when the session is lost, because that ends the claim too.
-    async fn resolve_claim<C: Claim>(self, claim: C, attempt: ClaimAttempt) {
+    async fn resolve_claim<C: Claim>(self, claim: C, attempt: ClaimAttempt, _in_flight: Option<InFlightClaim>) {
         // A denial says nothing about the first proposal. Either the access returns, or the session expires.
         let is_withdrawn =
             |code| code == ErrorCode::Forbidden && self.parts.router.machine_version() >= version::TENANTS;

@@ -24,6 +24,7 @@ pub use self::listed_claims::ListedClaims;
 pub use self::releases::Releases;
 pub use self::report::HeldClaim;
 use super::deadlines::RATE_MARGIN;
+use super::in_flight::InFlightClaims;
 use crate::applications::sessions::tracker::SessionTrackers;
 use crate::base::deadline::Deadline;
 use crate::base::partitions::Partitions;
@@ -124,6 +125,7 @@ impl Session {
 #[derive(Clone)]
 pub struct Sessions {
     pub(super) parts: Arc<SessionsParts>,
+    pub(super) in_flight: InFlightClaims,
     table: Arc<Mutex<SessionTable>>,
     /// To the keep-alive task, which drains it at once, so it holds about one entry per session.
     schedule: mpsc::UnboundedSender<ScheduleRequest>,
@@ -188,7 +190,8 @@ impl Sessions {
     /// Creates an empty table and starts the keep-alive task.
     pub fn new(parts: SessionsParts) -> Self {
         let (schedule, receiver) = mpsc::unbounded_channel();
-        let sessions = Self { parts: Arc::new(parts), table: Arc::default(), schedule };
+        let sessions =
+            Self { parts: Arc::new(parts), in_flight: InFlightClaims::default(), table: Arc::default(), schedule };
         let this = sessions.clone();
         let keeping = async move {
             this.send_keep_alives(receiver).await;

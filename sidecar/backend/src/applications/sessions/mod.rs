@@ -12,6 +12,7 @@
 
 pub mod claim;
 pub mod client;
+mod in_flight;
 pub mod losses;
 mod timers;
 pub mod tracker;
