@@ -53,7 +53,10 @@ public final class CoterieLockProvider implements ExtensibleLockProvider {
     if (entry.isPresent() && !hasEnded(entry.get())) {
       return Optional.empty();
     }
-    return hold(lock, lock.getLockAtMostUntil(), entry.map(MapEntry::revision).orElse(0L));
+
+    // The entry's TTL can end between the read and the write.
+    Instant until = lock.getLockAtMostUntil();
+    return entry.flatMap(ended -> hold(lock, until, ended.revision())).or(() -> hold(lock, until, 0));
   }
 
   private static boolean hasEnded(MapEntry<String> entry) {

@@ -9,6 +9,7 @@ import dev.coterie.Coterie;
 import java.time.Clock;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.InstantSource;
 import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Optional;
@@ -143,6 +144,27 @@ class ShedLockTest extends SpringTestBase {
       mine.lock(job(Duration.ofMillis(atMostMs), Duration.ZERO)).orElseThrow();
       ClockProvider.setClock(Clock.offset(stopped, Duration.ofMillis(atMostMs)));
       assertEquals(atMostMs < 100, rivalLocks());
+    } finally {
+      ClockProvider.setClock(Clock.systemUTC());
+    }
+  }
+
+  @Test
+  void an_ended_lock_is_taken_although_its_entry_expires_during_the_attempt() {
+    observer.getMap("shedlock").put("job", "host until 1").join();
+    LockConfiguration job = job(HOUR, Duration.ZERO);
+
+    // The provider reads the clock for its first write, and then for the entry that it has found.
+    AtomicInteger reads = new AtomicInteger();
+    InstantSource expiring = () -> {
+      if (reads.incrementAndGet() == 2) {
+        observer.getMap("shedlock").delete("job").join();
+      }
+      return Instant.now();
+    };
+    ClockProvider.setClock(expiring.withZone(ZoneOffset.UTC));
+    try {
+      assertTrue(mine.lock(job).isPresent());
     } finally {
       ClockProvider.setClock(Clock.systemUTC());
     }
