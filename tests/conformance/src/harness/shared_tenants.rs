@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use coterie_cli::local::LocalCluster;
+use coterie_core::config::Timing;
 use coterie_core::config::builder::{Builder, Group};
 use coterie_core::tenancy::{Access, ClientIdentity, ClientRule, Quota};
 use futures_util::future::LocalBoxFuture;
@@ -54,7 +55,9 @@ pub(super) fn declare(builder: Builder, group: &Group) -> Builder {
         let rule = ClientRule { is_default: true, ..ClientRule::new(namespace, Access::Administer) };
         group.clone().partitions(3).clients([rule])
     };
+    // With the normal timing, the heartbeats of eight partitions take a third of a core in a debug build.
     let builder = builder
+        .timing(Timing::Slow)
         .management_group(Group::raft(member_names()))
         .partition_group(FULL, owned_by(FULL).partitions(1).quota(FULL_QUOTA))
         .default_partition_group(FULL);

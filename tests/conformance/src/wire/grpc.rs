@@ -163,7 +163,8 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
     }
 
     async fn join_stream(&self, group: &str, params: JoinParams) -> CallResult<StreamMembership> {
-        let request = self.stream_request(self.join_request(group, params));
+        // The deadline bounds the join, and not its stream.
+        let request = self.unary_request(self.join_request(group, params));
         let mut stream = self.groups().join_stream(request).await.map_err(failure)?.into_inner();
         let first = stream.message().await.map_err(failure)?.and_then(|first| first.kind);
         let Some(JoinEvent::Joined(joined)) = first else {

@@ -202,6 +202,7 @@ impl Wire for Http {
     async fn join_stream(&self, group: &str, params: JoinParams) -> CallResult<StreamMembership> {
         let path = format!("groups/{}/members?presence=stream", segment(group));
         let request = self.request(Method::POST, &path).json(&body(&params));
+        let request = request.header("coterie-timeout-ms", self.deadline.as_millis().to_string());
         let mut events = self.stream(request).await?;
         let (name, _, data) = events.next().await.expect("the first event of the join stream");
         assert_eq!(name, "joined", "a join stream must start with `joined`");
