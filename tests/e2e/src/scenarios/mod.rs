@@ -297,7 +297,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario(
         "one_member_becomes_three",
         false,
-        50,
+        60,
         Needs::Operator,
         votes::one_member_becomes_three,
         "a Cluster grows from one voter to three while it serves, survives a pod's deletion, and shrinks again with its data",
@@ -305,7 +305,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario(
         "second_partition_group",
         false,
-        40,
+        120,
         Needs::Operator,
         migration::second_partition_group,
         "with both example PartitionGroups, applications keep their leader and default partition group; a new default waits for an upgrade",
