@@ -10,11 +10,20 @@ SECONDS ?= 10
 ROUNDS ?= 2
 # The sidecars' threads in `make chaos`, one run each. `make test` uses one, and `make test-all` two.
 THREADS := 1 2
-# Whether `make bench`, `make image` and `make dist` build the sidecar with profile-guided optimization.
+# Whether the benchmarks, `make image` and `make dist` build the sidecar with profile-guided optimization.
 PGO ?= yes
 ifeq ($(filter yes no,$(PGO)),)
 $(error PGO is `$(PGO)`; choose yes or no)
 endif
+# Sets the shell's `sidecar` to what the benchmarks measure: the program that SIDECAR names, or else a new build.
+ifdef SIDECAR
+with_sidecar = sidecar="$(SIDECAR)";
+else ifeq ($(PGO),no)
+with_sidecar = $(CARGO) build --release --package coterie-sidecar; sidecar=target/release/coterie-sidecar;
+else
+with_sidecar = sidecar=$$(CARGO="$(CARGO)" release/pgo.sh);
+endif
+RUN_BENCH := $(CARGO) run --release --quiet --package coterie-bench
 FIRST_RELEASE := c794394
 # The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=eeb1d3f
 # test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
@@ -109,39 +118,34 @@ pgo: needs-cargo ## build the sidecar as the image has it, with profile-guided o
 	CARGO="$(CARGO)" release/pgo.sh
 
 bench: needs-cargo ## the same load on Coterie, etcd and NATS, in alternating rounds: make bench BENCH='--quick --only write'
-ifeq ($(PGO),no)
-	$(CARGO) build --release --package coterie-sidecar
-	$(CARGO) run --release --quiet --package coterie-bench -- $(BENCH)
-else
-	sidecar=$$(CARGO="$(CARGO)" release/pgo.sh); $(CARGO) run --release --quiet --package coterie-bench -- --sidecar "$$sidecar" $(BENCH)
-endif
+	$(with_sidecar) $(RUN_BENCH) -- --sidecar "$$sidecar" $(BENCH)
 
 bench-scale: needs-cargo ## the cost of joins, lock names, entries and sequences as they accumulate: make bench-scale SCALE='locks --count 200000'
-	$(CARGO) build --release --package coterie-sidecar
-	$(CARGO) run --release --quiet --package coterie-bench --example scale -- $(or $(SCALE),joins)
+	$(with_sidecar) $(RUN_BENCH) --example scale -- --sidecar "$$sidecar" $(or $(SCALE),joins)
 
 bench-fleet: needs-cargo ## what 1,000 and 10,000 client sidecars cost: make bench-fleet FLEET='processes --processes 300'
-	$(CARGO) build --release --package coterie-sidecar --package coterie-pods
+	$(CARGO) build --release --package coterie-pods
 	$(CARGO) build --workspace --example fleet
-	target/debug/examples/fleet $(FLEET)
+	$(with_sidecar) target/debug/examples/fleet --sidecar "$$sidecar" $(FLEET)
 
 bench-backup: needs-cargo ## how a backup delays other requests, and its memory: make bench-backup BACKUP='--mib 50'
-	$(CARGO) build --release --package coterie-sidecar --package coterie-cli
-	$(CARGO) run --release --quiet --package coterie-bench --example backup -- $(BACKUP)
+	$(CARGO) build --release --package coterie-cli
+	$(with_sidecar) $(RUN_BENCH) --example backup -- --sidecar "$$sidecar" $(BACKUP)
 
 bench-tenants: needs-cargo ## what rules, idle tenants and a busy neighbour cost: make bench-tenants TENANTS=idle
-	$(CARGO) build --release --package coterie-sidecar
-	$(CARGO) run --release --quiet --package coterie-bench --example tenants -- $(TENANTS)
+	$(with_sidecar) $(RUN_BENCH) --example tenants -- --sidecar "$$sidecar" $(TENANTS)
 
 bench-shards: needs-cargo ## the hand-over of shards in rollouts and after a crash, and what idle ones cost
-	$(CARGO) build --release --package coterie-sidecar
-	$(CARGO) run --release --quiet --package coterie-bench --example shards
+	$(with_sidecar) $(RUN_BENCH) --example shards -- --sidecar "$$sidecar"
 
 bench-faults: needs-cargo needs-go ## Coterie beside etcd while disks, links and DNS are slow (root): make bench-faults FAULTS='flush-1s rtt-500ms'
 	@for tool in unshare nsenter ip ss; do command -v $$tool >/dev/null || { echo "$$tool is missing: sudo apt-get install util-linux iproute2" >&2; exit 1; }; done
-	$(if $(filter --sidecar% --help,$(FAULTS)),,$(CARGO) build --release --package coterie-sidecar)
 	$(BUILD)
+ifeq ($(filter --sidecar% --help,$(FAULTS)),)
+	$(with_sidecar) target/debug/coterie-processes bench-faults --sidecar "$$sidecar" $(FAULTS)
+else
 	target/debug/coterie-processes bench-faults $(FAULTS)
+endif
 
 test: needs-cargo needs-curl ## the quick check: unit tests, each conformance test through client sidecars, and a killed member
 	$(CARGO) build --bin coterie-sidecar --bin coterie

@@ -37,7 +37,7 @@ all_suites() { # all_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
   done
   $1 test-patroni make test-patroni "SEED=$seed"
   $1 soak make soak "SEED=$seed"
-  $1 'unused names' make bench-fleet FLEET=unused-names
+  $1 'unused names' make bench-fleet FLEET=unused-names PGO=no
   for target in chaos test-install bench-failover; do $1 "$target" as_root make "$target"; done
   $1 e2e-all as_root make e2e-all "E2E_FLAGS=--resume $directory/scenarios"
 }

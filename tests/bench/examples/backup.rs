@@ -26,15 +26,17 @@ struct Options {
     /// Rows of the table.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// The directory with `coterie` and `coterie-sidecar`.
+    /// The sidecar binary.
+    #[arg(long, default_value = "target/release/coterie-sidecar")]
+    sidecar: PathBuf,
+    /// The directory of `coterie`.
     #[arg(long, default_value = "target/release")]
     programs: PathBuf,
 }
 
 impl Options {
     async fn start_cluster(&self) -> Result<LocalCluster> {
-        let cluster =
-            LocalCluster::prepare(&Plan { sidecar: Some(self.programs.join("coterie-sidecar")), ..Plan::new(3) })?;
+        let cluster = LocalCluster::prepare(&Plan { sidecar: Some(self.sidecar.clone()), ..Plan::new(3) })?;
         (0..3).try_for_each(|index| cluster.spawn(index))?;
         cluster.wait_ready(READY_TIMEOUT).await?;
         Ok(cluster)

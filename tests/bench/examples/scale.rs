@@ -58,7 +58,7 @@ struct Options {
     clients: usize,
     /// The sidecar binary to measure.
     #[arg(long, default_value = "target/release/coterie-sidecar")]
-    program: PathBuf,
+    sidecar: PathBuf,
     /// Keeps the cluster's data here, so that another run can continue with it.
     #[arg(long)]
     home: Option<PathBuf>,
@@ -86,9 +86,9 @@ enum Load {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let Options { load, count, steps, sidecars, clients, program, home } = Options::parse();
+    let Options { load, count, steps, sidecars, clients, sidecar, home } = Options::parse();
     let home = home.map_or(HomeDir::Temporary, HomeDir::At);
-    let cluster = LocalCluster::prepare(&Plan { home, sidecar: Some(program), ..Plan::new(sidecars) })?;
+    let cluster = LocalCluster::prepare(&Plan { home, sidecar: Some(sidecar), ..Plan::new(sidecars) })?;
     (0..sidecars).try_for_each(|index| cluster.spawn(index))?;
     cluster.wait_ready(READY_TIMEOUT).await?;
     let mut waiter_channels = Vec::new();

@@ -55,7 +55,10 @@ struct Options {
     /// The duration of each measurement at rest.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
-    /// The directory of `coterie-sidecar` and `coterie-pods`.
+    /// The sidecar binary.
+    #[arg(long, default_value = "target/release/coterie-sidecar")]
+    sidecar: PathBuf,
+    /// The directory of `coterie-pods`.
     #[arg(long, default_value = "target/release")]
     programs: PathBuf,
 }
@@ -111,7 +114,7 @@ async fn at_rest(fleet: &Fleet, options: &Options) -> Result<Usage> {
 }
 
 async fn processes(options: &Options) -> Result<()> {
-    let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+    let mut fleet = Fleet::start(&options.sidecar, &options.programs, SESSION_TTL_MS_DEFAULT).await?;
     let alone = at_rest(&fleet, options).await?;
     for pods in [options.processes.div_ceil(10), options.processes] {
         while fleet.len() < pods {
@@ -139,7 +142,7 @@ async fn processes(options: &Options) -> Result<()> {
 }
 
 async fn large(options: &Options) -> Result<()> {
-    let mut fleet = Fleet::start(&options.programs, options.session_timeout_ms).await?;
+    let mut fleet = Fleet::start(&options.sidecar, &options.programs, options.session_timeout_ms).await?;
     let alone = at_rest(&fleet, options).await?;
     while fleet.len() < options.large {
         fleet.add_batch(PODS_PER_PROCESS.min(options.large - fleet.len())).await?;
@@ -206,7 +209,7 @@ async fn report_losses(fleet: &Fleet, what: &str, fault: impl Future<Output = Re
 }
 
 async fn unused_names(options: &Options) -> Result<()> {
-    let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+    let mut fleet = Fleet::start(&options.sidecar, &options.programs, SESSION_TTL_MS_DEFAULT).await?;
     fleet.add_pod().await?;
     let mut groups = GroupsClient::new(fleet.channel(pods::VOTERS)?);
     groups.create(v1::CreateGroupRequest { group: "empty".into(), ..Default::default() }).await?;
@@ -221,14 +224,14 @@ async fn unused_names(options: &Options) -> Result<()> {
 
 /// Compares with two other clusters: one whose only pod stays and writes, and one that sees only the first batch.
 async fn churn(options: &Options) -> Result<()> {
-    let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+    let mut fleet = Fleet::start(&options.sidecar, &options.programs, SESSION_TTL_MS_DEFAULT).await?;
     let before = usage::voters_mib(&fleet)?;
     fleet.add_pod().await?;
     fleet.overwrite_one_entry(options.churn).await?;
     let mut rows = vec![(format!("1 | {} writes of one entry", options.churn), before, fleet)];
 
     for pods in [CHURN_BATCH, options.churn] {
-        let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+        let mut fleet = Fleet::start(&options.sidecar, &options.programs, SESSION_TTL_MS_DEFAULT).await?;
         let before = usage::voters_mib(&fleet)?;
         for (round, done) in (0..pods).step_by(CHURN_BATCH).enumerate() {
             fleet.add_batch(CHURN_BATCH.min(pods - done)).await?;

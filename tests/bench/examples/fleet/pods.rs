@@ -36,8 +36,8 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    pub(crate) async fn start(programs: &Path, session_timeout_ms: u64) -> Result<Self> {
-        let plan = Plan { sidecar: Some(programs.join("coterie-sidecar")), ..Plan::new(VOTERS) };
+    pub(crate) async fn start(sidecar: &Path, programs: &Path, session_timeout_ms: u64) -> Result<Self> {
+        let plan = Plan { sidecar: Some(sidecar.to_owned()), ..Plan::new(VOTERS) };
         let voters = plan.members.clone();
         let plan =
             plan.configure(move |_, builder| standard_groups(&voters, builder).session_timeout_ms(session_timeout_ms));
