@@ -10,7 +10,7 @@ use coterie_core::{PartitionId, QueueId, version};
 use coterie_env::{Clock, Env, Listener, Network, Stream};
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use coterie_proto::{peer, v1};
-use coterie_sidecar::applications::tasks::QueueAddress;
+use coterie_sidecar::applications::tasks::{Consumer, QueueAddress};
 use coterie_sidecar::{Deadline, Node};
 use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
@@ -93,6 +93,24 @@ async fn a_sidecar_that_hears_no_confirmations_loses_its_lead_to_another() {
     tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
 }
 
+async fn consumer_with_task(member: &Sidecar, client: &Node, confirm_timeout_ms: Option<u64>) -> Consumer {
+    let create = v1::CreateGroupRequest { group: "crew".into(), ..Default::default() };
+    member.groups().await.create(create).await.unwrap();
+
+    let (backend, queue) = (client.api_backend(), QueueId { group: "crew".into(), queue: "mail".into() });
+    let partition = backend.router.locate(None, &(&queue.group).into()).unwrap().partition;
+    let address = QueueAddress { generation: backend.cluster_view.generation(&partition), partition, queue };
+    let deadline = Deadline::for_request(&backend.env);
+    let consumer = backend.tasks.consume(&address, None, 1, None, confirm_timeout_ms, deadline).await.unwrap();
+
+    let submit =
+        v1::SubmitRequest { group: "crew".into(), queue: "mail".into(), value: "hello".into(), ..Default::default() };
+    let producer = Operations::open(member).await;
+    producer.send([(1, v1::operation::Request::Submit(submit))]).await;
+    until(|| !consumer.tasks.is_empty()).await;
+    consumer
+}
+
 #[tokio::test]
 async fn a_sidecar_past_its_deadline_delivers_a_task_only_after_a_keep_alive() {
     let scenario = async {
@@ -100,30 +118,23 @@ async fn a_sidecar_past_its_deadline_delivers_a_task_only_after_a_keep_alive() {
         let clock = Arc::new(SkippingClock { real: coterie_env::real().clock, skipped_ms: AtomicU64::new(0) });
         let env = Env { clock: clock.clone(), ..coterie_env::real() };
         let (client, _) = begin_client(env, "pod", &member.node, 5_000).await;
-        let create = v1::CreateGroupRequest { group: "crew".into(), ..Default::default() };
-        member.groups().await.create(create).await.unwrap();
-
-        let (backend, queue) = (client.api_backend(), QueueId { group: "crew".into(), queue: "mail".into() });
-        let partition = backend.router.locate(None, &(&queue.group).into()).unwrap().partition;
-        let address = QueueAddress { generation: backend.cluster_view.generation(&partition), partition, queue };
-        let deadline = Deadline::for_request(&backend.env);
-        let mut consumer = backend.tasks.consume(&address, None, 1, None, None, deadline).await.unwrap();
-
-        let submit = v1::SubmitRequest {
-            group: "crew".into(),
-            queue: "mail".into(),
-            value: "hello".into(),
-            ..Default::default()
-        };
-        let producer = Operations::open(&member).await;
-        producer.send([(1, v1::operation::Request::Submit(submit))]).await;
-        until(|| !consumer.tasks.is_empty()).await;
+        let mut consumer = consumer_with_task(&member, &client, None).await;
 
         clock.skipped_ms.store(5_000, Ordering::Relaxed);
         assert!(consumer.next().now_or_never().is_none());
         assert_eq!(consumer.next().await.unwrap().0.value, "hello");
     };
     tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_consumer_that_was_ended_for_silence_gets_no_unread_task() {
+    let member = ready_member().await;
+    let (client, _) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
+    let mut consumer = consumer_with_task(&member, &client, Some(100)).await;
+
+    until(|| consumer.tasks.is_closed()).await;
+    assert!(consumer.next().await.is_none());
 }
 
 #[tokio::test]

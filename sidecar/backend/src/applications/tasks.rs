@@ -119,7 +119,8 @@ impl Consumer {
                 self.held_back = Some(self.tasks.recv().await?);
             }
             self.session.status().wait_for(|status| status.valid_until_ms > self.clock.monotonic_ms()).await.ok()?;
-            self.held_back.take()
+            // The tasks of an ended consumer go to others.
+            self.held_back.take().filter(|_| !self.tasks.is_closed())
         };
         tokio::select! {
             biased;

@@ -139,6 +139,8 @@ impl Tasks {
             let Some(local) = feeds.get(&address).and_then(|feed| feed.consumers.get(&consumer)) else { return };
             match local.open_count() {
                 0 => liveness.restart(),
+                // Past the session's deadline, the application may not have received the tasks.
+                _ if local.session.borrow().valid_until_ms <= self.0.env.clock.monotonic_ms() => liveness.restart(),
                 tasks if liveness.has_lapsed() => break (tasks, local.tag),
                 _ => {}
             }
