@@ -26,7 +26,8 @@ impl Backoff {
     pub async fn wait(&mut self, stopping: &CancellationToken) {
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(self.next_ms)) => {}
-            () = stopping.cancelled() => {}
+            // A loop that never yields could not be cancelled by its caller.
+            () = stopping.cancelled() => tokio::task::yield_now().await,
         }
         self.next_ms = (self.next_ms * 2).min(BACKOFF_MS_MAX);
     }

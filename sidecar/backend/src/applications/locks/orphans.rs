@@ -61,9 +61,7 @@ impl Locks {
             return;
         }
         let claims = self.wait_for_claim_ids(partition, session, revision).await;
-        if !self.0.sessions.wait_for_claims_in_flight(partition).await {
-            return;
-        }
+        self.0.sessions.wait_for_claims_in_flight(partition).await;
 
         tokens.retain(|&token| {
             let key = TokenKey { partition: partition.clone(), lock: lock.clone(), token };

@@ -9,7 +9,7 @@
 
 use coterie_core::command::{Command, GroupOp, GroupView, Reply};
 use coterie_core::registry::ReplicationOptions;
-use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, RequestId, Revision, SessionId, version};
+use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, SessionId, version};
 use tokio::sync::oneshot;
 
 use super::{JoinParams, MembershipGuard, Presences, is_already_gone, shutting_down};
@@ -134,37 +134,41 @@ impl Presences {
     fn remove_orphans(&self, address: GroupAddress, session: Session) {
         let this = self.clone();
         self.spawn("presence-sweep", async move {
-            let mut backoff = Backoff::default();
-            while !session.is_lost() && !this.0.stopping.is_cancelled() {
-                match this.find_orphans(&address, session.id()).await {
-                    Ok(orphans) if orphans.is_empty() => return,
-                    Ok(orphans) => {
-                        for member in orphans {
-                            tracing::warn!(group = %address.1, member = member.0, "removing orphaned group member");
-                            this.leave_once(&address.0, &address.1, member).await;
-                        }
-                    }
-                    Err(rejection) if is_already_gone(rejection.code) => return,
-                    Err(rejection) => {
-                        tracing::debug!(group = %address.1, %rejection, "search for orphaned group members failed")
-                    }
-                }
-                backoff.wait(&this.0.stopping).await;
+            let orphans = tokio::select! {
+                biased;
+                _ = session.lost() => return,
+                () = this.0.stopping.cancelled() => return,
+                orphans = this.find_orphans(&address, session.id()) => orphans,
+            };
+
+            let (partition, group) = address;
+            for member in orphans {
+                tracing::warn!(%group, member = member.0, "removing orphaned group member");
+                let command = Command::Group { name: group.clone(), op: GroupOp::Leave(member) };
+                this.0.sessions.end_unowned_claim(partition.clone(), command, this.0.router.mint(), session.clone());
             }
         });
     }
 
-    async fn find_orphans(&self, address: &GroupAddress, session: SessionId) -> Result<Vec<MemberId>, Rejection> {
-        let Some(view) = self.0.router.read_group(&address.0, &address.1).await? else {
-            return Ok(Vec::new());
+    async fn find_orphans(&self, address: &GroupAddress, session: SessionId) -> Vec<MemberId> {
+        let mut backoff = Backoff::default();
+        let view = loop {
+            match self.0.router.read_group(&address.0, &address.1).await {
+                Ok(Some(view)) => break view,
+                Err(rejection) if !is_already_gone(rejection.code) => {
+                    tracing::debug!(group = %address.1, %rejection, "search for orphaned group members failed");
+                }
+                Ok(None) | Err(_) => return Vec::new(),
+            }
+            backoff.wait(&self.0.stopping).await;
         };
-        if !self.0.sessions.wait_for_claims_in_flight(&address.0).await {
-            return Err(shutting_down());
-        }
 
-        let table = self.table();
-        let local = table.memberships.get(address);
-        Ok(orphans(&view, session, |member| local.is_some_and(|local| local.contains_key(&member))))
+        // A member that is local at the read is no orphan, even if it leaves during the wait.
+        let is_local = |member| self.table().memberships.get(address).is_some_and(|local| local.contains_key(&member));
+        let mut members = orphans(&view, session, is_local);
+        self.0.sessions.wait_for_claims_in_flight(&address.0).await;
+        members.retain(|&member| !is_local(member));
+        members
     }
 
     /// Removes, in the background, a member that a join created and this sidecar will not hold.
@@ -178,13 +182,6 @@ impl Presences {
         let (partition, name) = join.location.group_address();
         let command = Command::Group { name, op: GroupOp::Leave(member) };
         self.0.sessions.end_unowned_claim(partition, command, request, session);
-    }
-
-    async fn leave_once(&self, partition: &PartitionId, group: &GroupName, member: MemberId) {
-        let command = Command::Group { name: group.clone(), op: GroupOp::Leave(member) };
-        let (request, deadline) = (self.0.router.mint(), Deadline::for_request(&self.0.env));
-        let Err(rejection) = self.0.router.write(request, partition, command, deadline).await else { return };
-        tracing::debug!(%group, member = member.0, %rejection, "removing an unowned group member failed");
     }
 }
 

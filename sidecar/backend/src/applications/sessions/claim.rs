@@ -147,9 +147,9 @@ impl Sessions {
     }
 
     /// Waits for the partition's joins and acquires that are in flight at the call, including their retries. Later ones do not
-    /// count, so a busy application cannot prolong the wait. Returns false if the process stops first.
-    pub(crate) async fn wait_for_claims_in_flight(&self, partition: &PartitionId) -> bool {
-        self.in_flight.wait(partition, &self.parts.stopping).await
+    /// count, so a busy application cannot prolong the wait.
+    pub(crate) async fn wait_for_claims_in_flight(&self, partition: &PartitionId) {
+        self.in_flight.wait(partition, &self.parts.stopping).await;
     }
 
     /// Sends, in the background, the command that ends a claim which this sidecar will not hold. For another sidecar's,

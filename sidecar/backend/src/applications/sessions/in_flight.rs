@@ -37,16 +37,14 @@ impl InFlightClaims {
         InFlightClaim { claims: self.clone(), key }
     }
 
-    /// Returns false if the process stops first.
-    pub(super) async fn wait(&self, partition: &PartitionId, stopping: &CancellationToken) -> bool {
+    pub(super) async fn wait(&self, partition: &PartitionId, stopping: &CancellationToken) {
         let mut open: Vec<_> = self.lock().keys().filter(|key| key.1 == *partition).cloned().collect();
 
         let mut backoff = Backoff::default();
-        while !open.is_empty() && !stopping.is_cancelled() {
+        while !open.is_empty() {
             backoff.wait(stopping).await;
             open.retain(|key| self.lock().contains_key(key));
         }
-        open.is_empty()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ClaimKey, usize>> {
@@ -80,9 +78,6 @@ mod tests {
         assert!(timeout(HOUR, &mut wait).await.is_err());
 
         drop(retry);
-        assert_eq!(timeout(HOUR, wait).await, Ok(true));
-
-        stopping.cancel();
-        assert!(!claims.wait(&ours, &stopping).await);
+        assert_eq!(timeout(HOUR, wait).await, Ok(()));
     }
 }
