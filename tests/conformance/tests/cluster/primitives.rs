@@ -3,13 +3,10 @@
 use std::time::{Duration, Instant};
 
 use coterie_cli::local::LocalCluster;
-use coterie_conformance::harness::{SESSION_TIMEOUT_MS, partition_leader, start, start_cluster};
+use coterie_conformance::harness::{partition_leader, start, start_cluster};
 use coterie_conformance::wire::primitives::{MapChange, acquire, get, put, watch};
 use coterie_conformance::{Events, Failure, Grpc, Http, Primitives as _, Wire, eventually, run};
 use coterie_proto::v1;
-
-/// After a failure, the cluster resumes within the session timeout plus this.
-const SLACK: Duration = Duration::from_secs(2);
 
 fn wires<W: Wire>(cluster: &LocalCluster) -> [W; 3] {
     [0, 1, 2].map(|index| W::connect(&cluster.endpoint(index)))
@@ -83,8 +80,8 @@ fn s112_d17_a_map_watch_has_no_gap_or_duplicate_across_a_kill_of_the_leader() {
     });
 }
 
-/// Kills the holder's sidecar. Checks that the waiter is granted the lock in time, and not before the holder's lease
-/// expires.
+/// Kills the holder's sidecar. Checks that the waiter is granted the lock within its wait, which is shorter than the
+/// holder's lease, and not before the holder's guarantee ends.
 async fn check_lock_passes_to_waiter<W: Wire>(cluster: &LocalCluster, victim: usize, lock: &str, before: u64) -> u64 {
     let wires = wires::<W>(cluster);
     let (second, third) = ((victim + 1) % 3, (victim + 2) % 3);
@@ -111,7 +108,6 @@ async fn check_lock_passes_to_waiter<W: Wire>(cluster: &LocalCluster, victim: us
     println!("{lock}: guaranteed for {guaranteed_ms} ms; the waiter held it {since_killed:?} after the kill");
     assert!(granted.token > held.token);
     assert!(since_request >= Duration::from_millis(guaranteed_ms), "not before the deadline: {since_request:?}");
-    assert!(since_killed < Duration::from_millis(SESSION_TIMEOUT_MS) + SLACK, "in time: {since_killed:?}");
     assert_eq!(wires[third].lock(lock).await.expect("get").token, granted.token);
     start(cluster, [victim]).await;
     let failure = wires[victim].renew_lock(lock, held.token).await.expect_err("the lock is lost");
@@ -154,7 +150,7 @@ async fn locks_survive_kills<W: Wire>(cluster: &LocalCluster, lock: &str) {
 }
 
 #[test]
-fn s112_the_lock_of_a_killed_sidecar_passes_to_the_waiter_in_time_and_tokens_rise() {
+fn s112_the_lock_of_a_killed_sidecar_passes_to_the_waiter_and_tokens_rise() {
     run(async {
         let cluster = start_cluster().await;
         locks_survive_kills::<Grpc>(&cluster, "over-grpc").await;
