@@ -14,6 +14,7 @@ from world import World
 
 TOKEN = " base64+/== with spaces,\ta tab, pässwörd and 密码\n"
 """Has every form that a sidecar accepts. A Secret that was made from a file ends in a newline."""
+WATCHES_AT_ONCE = 50
 
 
 async def test_every_token_that_a_sidecar_accepts_is_sent(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -49,8 +50,13 @@ async def test_closing_watches_with_unread_events_keeps_the_connection(
     """HTTP/2 libraries close a connection after about 1,000 frames for cancelled streams."""
     client, proxy = await world.proxied()
     member = await client.group(name).join(candidate=False)
-    watches = [client.map(name).watch() for _ in range(count)]
-    await asyncio.gather(*(watch.next() for watch in watches))
+
+    # Opening all at once would keep a debug sidecar from its keep-alives for seconds.
+    watches = []
+    for _ in range(count // WATCHES_AT_ONCE):
+        opened = [client.map(name).watch() for _ in range(WATCHES_AT_ONCE)]
+        await asyncio.gather(*(watch.next() for watch in opened))
+        watches += opened
 
     proxy.hold_responses()
     for _ in range(events):
