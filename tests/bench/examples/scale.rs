@@ -57,7 +57,7 @@ struct Options {
     #[arg(long, default_value_t = 0)]
     clients: usize,
     /// The sidecar binary to measure.
-    #[arg(long, default_value = "target/release/coterie-sidecar")]
+    #[arg(long, alias = "program", default_value = "target/release/coterie-sidecar")]
     sidecar: PathBuf,
     /// Keeps the cluster's data here, so that another run can continue with it.
     #[arg(long)]
