@@ -35,6 +35,22 @@ pub(super) fn search<S: Clone + Default + Eq + Hash>(
     spans: &[Span],
     step: impl Fn(&S, usize) -> Option<S>,
 ) -> Result<(), SearchFailure> {
+    // Each unknown operation doubles the states, though few of them usually take effect. So orders with few come first.
+    let unknown = spans.iter().filter(|span| span.answered.is_none()).count();
+    let mut limits = std::iter::successors(Some(1), |limit| Some(2 * limit)).take_while(|limit| *limit < unknown);
+    if limits.any(|limit| search_within(spans, &step, limit).is_ok()) {
+        return Ok(());
+    }
+
+    search_within(spans, &step, unknown)
+}
+
+/// Like [`search`], among the orders in which at most `unknown_left` unknown operations take effect.
+fn search_within<S: Clone + Default + Eq + Hash>(
+    spans: &[Span],
+    step: &impl Fn(&S, usize) -> Option<S>,
+    mut unknown_left: usize,
+) -> Result<(), SearchFailure> {
     let mut events: Vec<(u64, Event)> = Vec::new();
     for (number, span) in spans.iter().enumerate() {
         events.push((span.called, Event::Call(number)));
@@ -53,6 +69,9 @@ pub(super) fn search<S: Clone + Default + Eq + Hash>(
             return Err(SearchFailure::Undecided);
         }
         match at.map(|position| (position, events[position])) {
+            Some((position, Event::Call(number))) if unknown_left == 0 && spans[number].answered.is_none() => {
+                at = pending.after(position);
+            }
             Some((position, Event::Call(number))) => {
                 let next_state = step(&state, number).filter(|next| {
                     set[number / 64] |= 1 << (number % 64);
@@ -67,6 +86,7 @@ pub(super) fn search<S: Clone + Default + Eq + Hash>(
                         linearized.push((number, std::mem::replace(&mut state, next)));
                         pending.take(number);
                         awaited -= usize::from(spans[number].answered.is_some());
+                        unknown_left -= usize::from(spans[number].answered.is_none());
                         at = pending.first();
                     }
                     None => at = pending.after(position),
@@ -85,6 +105,7 @@ pub(super) fn search<S: Clone + Default + Eq + Hash>(
                 set[number / 64] &= !(1 << (number % 64));
                 pending.restore(number);
                 awaited += usize::from(spans[number].answered.is_some());
+                unknown_left += usize::from(spans[number].answered.is_none());
                 state = before;
                 at = pending.after(pending.calls[number]);
             }

@@ -244,3 +244,13 @@ fn many_overlapping_unknown_writes_are_searched_quickly() {
     let history = history.done("r", Call::Read, holds(77, 99));
     assert!(!history.is_linearizable(), "no client wrote this value");
 }
+
+#[test]
+fn many_unknown_writes_of_which_few_took_effect_are_decided() {
+    let lost = || {
+        let first = HistoryBuilder::new().done("a", put(1), changed(10, 0));
+        (100..130).fold(first, |history, value| history.call("b", put(value))).done("r", Call::Read, holds(1, 10))
+    };
+    assert!(lost().is_linearizable());
+    assert!(lost().done("r", Call::Read, holds(120, 50)).done("r", Call::Read, holds(110, 90)).is_linearizable());
+}
