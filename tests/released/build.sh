@@ -19,5 +19,7 @@ export CARGO_BUILD_BUILD_DIR RUSTC_WORKSPACE_WRAPPER=$directory/wrapper CARGO_PR
 mapfile -t settings < <(sed -n '/^\[profile.dev.package\]/,/^$/{/^coterie/d;s/^\([^#].* = .*\)/--config=profile.dev.package.\1/p}' Cargo.toml)
 settings+=(--config=profile.dev.package.{openraft,coterie-replication}.opt-level=1)
 cd "$directory/source"
+# The releases' ICU crates add a feature to `syn`, so every user of a macro would be compiled again. No sidecar uses those crates.
+"${CARGO:-cargo}" update --quiet idna_adapter --precise "$(sed -n '/^name = "idna_adapter"/{n;s/.*"\(.*\)"/\1/p}' "$OLDPWD/Cargo.lock")"
 "${CARGO:-cargo}" build --locked --workspace --bin "$program" --example stall --target-dir target "${settings[@]}"
 mv "target/debug/$program" "$directory/$program"
