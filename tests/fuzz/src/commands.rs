@@ -5,6 +5,7 @@ use coterie_core::command::{
     FenceSource, GroupConfig, GroupOp, LockOp, MapOp, MissedPolicy, Presence, QueueOp, Recurrence, RegistryOp,
     ScheduleOp, ScheduleSpec, ScheduleStep, Settlement, ShardOp, Share, Submission, TaskTimes, Transaction,
 };
+use coterie_core::machine::{Applied, Machine};
 use coterie_core::registry::{
     MemberKind, MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, Protocol, ReplicationOptions,
 };
@@ -12,6 +13,9 @@ use coterie_core::{
     ConsumerId, MemberId, NodeId, Primitive, PrimitiveKind, QueueId, RequestId, Revision, SessionId, TERM_BITS, TaskId,
     Term, Token, version,
 };
+
+/// The Unix time in the IDs of the requests. A machine rejects a request from too far in its future.
+const SENT_MS: u64 = 1_000_000;
 
 /// Returns a log of one partition that exercises the primitives, with two sessions. Most commands succeed. The first
 /// has revision 1.
@@ -247,9 +251,18 @@ pub fn registry_commands() -> Vec<Envelope> {
 
 /// Wraps the commands in envelopes, and gives every second one a request ID.
 fn requests(commands: impl Iterator<Item = Command>) -> Vec<Envelope> {
-    let request = |number: u128| RequestId { client: 7, request: (1_000_000 << 80) | (7 << 76) | number };
+    let request = |number: u128| RequestId { client: 7, request: (u128::from(SENT_MS) << 80) | (7 << 76) | number };
     (0..)
         .zip(commands)
         .map(|(number, command)| Envelope { request: (number % 2 == 1).then(|| request(number)), command })
         .collect()
+}
+
+/// Applies one of these envelopes at the time of its request, and after the last revision, since a recovery skips some.
+///
+/// # Panics
+/// If the envelope raises the machine version beyond this release's.
+pub fn apply_next(machine: &mut Machine, envelope: &Envelope) -> Applied {
+    let next = Revision(machine.revision().0 + 1);
+    machine.apply(next, SENT_MS, envelope).expect("the machine version is supported")
 }

@@ -21,7 +21,7 @@ use coterie_env::{Clock, Disk as _, Env, Listener, Network, Spawn, Stream};
 pub mod checksums;
 mod commands;
 
-pub use commands::{envelopes, registry_commands, shard_envelopes, version_7_envelopes};
+pub use commands::{apply_next, envelopes, registry_commands, shard_envelopes, version_7_envelopes};
 #[cfg(fuzzing)]
 pub use libfuzzer_sys::fuzz_target;
 

@@ -44,8 +44,8 @@ fn seed<T: Serialize>(which: u8, value: &T) -> Vec<u8> {
 fn seeds() -> Vec<Vec<u8>> {
     let mut machine = Machine::new(1);
     let mut seeds = Vec::new();
-    for (revision, envelope) in (1..).zip(coterie_fuzz::envelopes()) {
-        let applied = machine.apply(Revision(revision), 1_000, &envelope).expect("the machine version is supported");
+    for envelope in coterie_fuzz::envelopes() {
+        let applied = coterie_fuzz::apply_next(&mut machine, &envelope);
         seeds.push(seed(0, &envelope));
         seeds.push(seed(3, &applied.outcome));
         seeds.extend(applied.events.first().map(|event| seed(6, event)));
@@ -72,9 +72,8 @@ fn version_7_seeds() -> Vec<Vec<u8>> {
     let queue = QueueId { group: "g".into(), queue: "q".into() };
     let queries = [Query::Schedules { queue, after: String::new(), limit: 10 }, Query::Lock("l".into())];
     let mut seeds = vec![seed(1, &queries[0])];
-    for (revision, envelope) in (1..).zip(coterie_fuzz::version_7_envelopes()) {
-        let applied =
-            machine.apply(Revision(revision), 1_000_000, &envelope).expect("the machine version is supported");
+    for envelope in coterie_fuzz::version_7_envelopes() {
+        let applied = coterie_fuzz::apply_next(&mut machine, &envelope);
         assert!(applied.outcome.is_ok(), "a rejected seed reaches little code: {envelope:?}: {:?}", applied.outcome);
         seeds.extend([seed(0, &envelope), seed(3, &applied.outcome)]);
         seeds.extend(applied.events.iter().map(|event| seed(6, event)));

@@ -40,8 +40,8 @@ fn restored(machine: &Machine) -> Machine {
 
 fn seeds() -> Vec<Vec<u8>> {
     let of = |mut machine: Machine, envelopes: Vec<Envelope>| {
-        for (revision, envelope) in (1..).zip(envelopes) {
-            machine.apply(Revision(revision), 1_000_000, &envelope).expect("the machine version is supported");
+        for envelope in envelopes {
+            coterie_fuzz::apply_next(&mut machine, &envelope);
         }
         machine.image().chunks().flat_map(|chunk| framed(&chunk)).collect::<Vec<u8>>()
     };
