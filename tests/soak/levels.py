@@ -26,7 +26,9 @@ class Level:
 
     def floors(self) -> list[float]:
         """A leak lifts the first quartile. A sawtooth does not, nor does the peak or the dip of a fault."""
-        return [sorted(each.value for each in third)[len(third) // 4] for third in self.thirds if third]
+        # No fault lowers disk use, and its quartile moves by two segments as the tenants' snapshots drift apart.
+        share = 0 if self.resource == "disk" else 0.25
+        return [sorted(each.value for each in third)[int(share * len(third))] for third in self.thirds if third]
 
     def __str__(self) -> str:
         return f"{self.resource} of {self.name}: " + ", ".join(f"{floor:.1f}" for floor in self.floors())

@@ -140,6 +140,13 @@ def test_a_slow_leak_of_one_process_shows_under_a_sawtooth(history, resource, na
     assert violation.startswith(f"{resource} of {name}") and violation.endswith("rises")
 
 
+def test_a_log_that_stays_long_between_compactions_is_level(history):
+    for sample in history["disk"]:
+        if sample.at > HOUR and sample.value > 48:
+            sample.value = 112
+    assert levels.memory_files_and_disk_are_level(history) == []
+
+
 @pytest.mark.parametrize(
     ("fault", "code", "skips_at", "violations"),
     [
