@@ -26,7 +26,7 @@ class Level:
 
     def floors(self) -> list[float]:
         """A leak lifts the first quartile. A sawtooth does not, nor does the peak or the dip of a fault."""
-        # No fault lowers disk use, and its quartile moves by two segments as the tenants' snapshots drift apart.
+        # No fault lowers disk use, and its quartile can move by two segments without a leak.
         share = 0 if self.resource == "disk" else 0.25
         return [sorted(each.value for each in third)[int(share * len(third))] for third in self.thirds if third]
 
