@@ -74,8 +74,9 @@ pub const TUNNELS_MAX: usize = 1_024;
 pub const TUNNEL_CHUNK_BYTES: usize = 32 * 1024;
 /// A tunnel that moves nothing for this long closes. The connection inside has missed its HTTP/2 pings by then.
 pub const TUNNEL_STALL_MS: u64 = 5 * PEER_KEEP_ALIVE_MS;
-/// Senders whose newest route is remembered. Beyond that all are forgotten, since most of them have stopped.
-pub const SENDERS_KEPT: usize = 2_048;
+/// A sender's newest route is remembered until at least this many others have sent after it. That covers a fleet of 10,000
+/// client sidecars, and fills a hash table of half a MiB.
+pub const SENDERS_KEPT: usize = 14_000;
 /// How long a sidecar waits for its first certificate before it exits with the reason. Kubernetes would restart it
 /// after 120 s.
 pub const CERTIFICATE_WAIT_MS: u64 = 90_000;

@@ -41,16 +41,20 @@ pub struct Caller {
 }
 
 /// A verified certificate. It is parsed once, because every lock request and ack needs its name.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 struct PeerCertificate {
     der: CertificateDer<'static>,
+    /// The start of its SHA-256 digest.
+    fingerprint: u64,
     is_bound: bool,
     subject: CertificateSubject,
 }
 
 impl PeerCertificate {
     fn parse(der: CertificateDer<'static>) -> Arc<Self> {
-        Arc::new(Self { is_bound: tls::is_bound(&der), subject: tls::subject(&der), der })
+        let digest = ring::digest::digest(&ring::digest::SHA256, &der);
+        let fingerprint = u64::from_be_bytes(*digest.as_ref().first_chunk().expect("a digest has 32 bytes"));
+        Arc::new(Self { fingerprint, is_bound: tls::is_bound(&der), subject: tls::subject(&der), der })
     }
 
     fn may_be(&self, member: &str) -> bool {
@@ -82,9 +86,9 @@ impl Caller {
         self.takes_turns.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether both callers presented the same certificate, or both none.
-    pub(super) fn has_certificate_of(&self, other: &Self) -> bool {
-        self.certificate == other.certificate
+    /// Returns a number that tells the caller's certificate from others, or 0 if it presented none.
+    pub(super) fn certificate_fingerprint(&self) -> u64 {
+        self.certificate.as_ref().map_or(0, |certificate| certificate.fingerprint)
     }
 
     /// Returns whether the caller's certificate allows it to act as this member.

@@ -1,6 +1,6 @@
 //! Keeps a sender's messages, or its writes, in order when its route changes, by rejecting one that a later one has overtaken.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Mutex;
 
 use coterie_proto::peer::Opening;
@@ -8,29 +8,42 @@ use coterie_proto::peer::Opening;
 use crate::base::limits;
 use crate::transport::connection::Caller;
 
-/// The newest route on which each sender has delivered anything.
+/// The newest route on which each recent sender has delivered anything.
 #[derive(Default)]
-pub(crate) struct RouteOrder(Mutex<BTreeMap<Sender, (Caller, u64)>>);
+pub(crate) struct RouteOrder(Mutex<Generations>);
 
-/// A run, and what it has dialled.
-type Sender = (u64, u64);
+/// When `recent` is full, it replaces `earlier`. Entries outlive their connections, so each table is one allocation. Small
+/// allocations would keep the allocator's pages of departed pods resident.
+#[derive(Default)]
+struct Generations {
+    recent: HashMap<Sender, u64>,
+    earlier: HashMap<Sender, u64>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct Sender {
+    /// A caller that claims the run of another one must not block that one's messages.
+    certificate_fingerprint: u64,
+    run: u64,
+    dialled: u64,
+}
 
 impl RouteOrder {
     /// Returns whether a message on the link with this opening may be delivered.
     pub(crate) fn admits(&self, by: &Caller, opening: &Opening) -> bool {
-        let sender = (opening.from_run, opening.dialled);
-        let mut newest = self.0.lock().expect("no panic while the lock is held");
-        // A caller that claims the run of another one must not block that one's messages.
-        match newest.get(&sender).filter(|(caller, _)| caller.has_certificate_of(by)) {
-            Some((_, route)) if *route >= opening.route => *route == opening.route,
-            _ => {
-                if newest.len() >= limits::SENDERS_KEPT {
-                    newest.clear();
-                }
-                newest.insert(sender, (by.clone(), opening.route));
-                true
-            }
+        let certificate_fingerprint = by.certificate_fingerprint();
+        let sender = Sender { certificate_fingerprint, run: opening.from_run, dialled: opening.dialled };
+        let Generations { recent, earlier } = &mut *self.0.lock().expect("no panic while the lock is held");
+
+        let newest = recent.entry(sender).or_insert_with_key(|sender| earlier.get(sender).copied().unwrap_or_default());
+        *newest = opening.route.max(*newest);
+        let is_newest = *newest == opening.route;
+
+        if recent.len() >= limits::SENDERS_KEPT {
+            std::mem::swap(recent, earlier);
+            recent.clear();
         }
+        is_newest
     }
 }
 
@@ -46,5 +59,23 @@ mod tests {
         assert!(admits(7, 1) && admits(7, 1) && admits(7, 4));
         assert!(!admits(7, 1));
         assert!(admits(7, 4) && admits(8, 1));
+    }
+
+    #[test]
+    fn a_sender_is_remembered_while_a_whole_fleet_writes_and_is_forgotten_in_the_end() {
+        const FLEET: u64 = 10_000;
+        let order = RouteOrder::default();
+        let admits =
+            |from_run, route| order.admits(&Caller::default(), &Opening { from_run, route, ..Opening::default() });
+
+        // Five fleets replace each other, so the tables fill at different moments.
+        let runs = 0..5 * FLEET;
+        for run in runs.clone() {
+            assert!(admits(run, 2));
+            if run % FLEET == FLEET - 1 {
+                assert!((run + 1 - FLEET..=run).all(|run| !admits(run, 1)));
+            }
+        }
+        assert!(admits(runs.start, 1));
     }
 }
