@@ -45,9 +45,9 @@ impl Network for OneWayNetwork {
 }
 
 /// A clock that skips time, as it seems to do for a process that was paused.
-struct SkippingClock {
-    real: Arc<dyn Clock>,
-    skipped_ms: AtomicU64,
+pub(crate) struct SkippingClock {
+    pub(crate) real: Arc<dyn Clock>,
+    pub(crate) skipped_ms: AtomicU64,
 }
 
 impl Clock for SkippingClock {

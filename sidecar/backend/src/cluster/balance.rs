@@ -101,7 +101,10 @@ impl LeaderBalancer {
         }
 
         let (own, leaders) = (context.name(), known_leaders(context));
-        let is_fit = |id: &PartitionId, member: &MemberName| self.is_fit(context, id, member);
+        // A new leader gives every session a full timeout, which would delay the successors of a failed pod.
+        let is_fit = |id: &PartitionId, member: &MemberName| {
+            self.is_fit(context, id, member) && !has_silent_session(context, id)
+        };
         let Some((id, to)) = placement::next_leadership_transfer(&view.registry, &leaders, own, &is_fit) else {
             self.unfit.clear();
             self.due_ms = now_ms + limits::LEADER_BALANCE_INTERVAL_MS;
@@ -196,6 +199,11 @@ fn transfers_to_faster(context: &ClusterContext, attempts: usize) -> Vec<(Partit
         Some((local, targets[turn.checked_rem(targets.len())?].clone()))
     });
     transfers.collect()
+}
+
+fn has_silent_session(context: &ClusterContext, id: &PartitionId) -> bool {
+    let replica = context.session_trackers().get(id).zip(context.partitions().get(id));
+    replica.is_some_and(|(tracker, local)| tracker.has_silent_session(&local))
 }
 
 fn known_leaders(context: &ClusterContext) -> BTreeMap<PartitionId, MemberName> {

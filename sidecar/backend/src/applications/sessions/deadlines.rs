@@ -123,6 +123,11 @@ impl Deadlines {
         self.renewed_ms.get(&session).copied()
     }
 
+    /// Returns whether a session has missed a keep-alive. One is due every third of the timeout, and may be a little late.
+    pub(super) fn has_missed_keep_alive(&self, session: SessionId, now_ms: u64, ttl_ms: u64) -> bool {
+        self.renewed_ms(session).is_some_and(|renewed_ms| now_ms > renewed_ms + ttl_ms * 2 / 5)
+    }
+
     /// Returns the time by the tracker clock, which never runs faster than the monotonic clock.
     fn tracker_time_ms(&self, now_ms: u64) -> u64 {
         self.tick_ms + now_ms.saturating_sub(self.checked_ms).min(limits::LATE_TICK_MS)
@@ -421,6 +426,19 @@ mod tests {
     fn end(deadlines: &mut Deadlines, sessions: &[u64], outcome: ProposalState) {
         let sessions: Vec<_> = sessions.iter().copied().map(SessionId).collect();
         deadlines.proposed(deadlines.term.expect("it leads"), &sessions, outcome);
+    }
+
+    #[test]
+    fn a_session_has_missed_a_keep_alive_soon_after_that_was_due() {
+        let (mut fixture, renewed, silent) = (leading([1, 2]), SessionId(1), SessionId(2));
+        let missed = |fixture: &Fixture, now_ms| {
+            [renewed, silent].map(|session| fixture.has_missed_keep_alive(session, now_ms, TTL_MS))
+        };
+
+        let due_ms = TTL_MS / 3;
+        assert_eq!(missed(&fixture, due_ms + 100), [false, false]);
+        fixture.renew(renewed, due_ms + 100, TTL_MS);
+        assert_eq!(missed(&fixture, TTL_MS / 2), [false, true]);
     }
 
     /// Returns a leader of term 1 whose proposal to expire session 1 is in flight, and the time.

@@ -113,6 +113,13 @@ impl SessionTracker {
         partition.leads_by_lease().then(|| self.renew(partition, keep_alive))
     }
 
+    /// Returns whether a live session has missed a keep-alive. It reads every session.
+    pub(crate) fn has_silent_session(&self, partition: &Partition) -> bool {
+        let (deadlines, now_ms) = (self.lock(), self.env.clock.monotonic_ms());
+        let is_silent = |(session, ttl_ms)| deadlines.has_missed_keep_alive(session, now_ms, ttl_ms);
+        partition.with_machine(|machine| machine.session_timeouts(SessionId(0)).any(is_silent))
+    }
+
     fn renew(&self, partition: &Partition, keep_alive: &KeepAlive) -> KeepAliveResult {
         let KeepAlive { session, member, incarnation, release_acks } = keep_alive;
         let session = *session;
