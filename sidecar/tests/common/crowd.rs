@@ -63,6 +63,11 @@ impl Crowd {
             }
         };
         let id = node.context().router().locate(None, &of).unwrap().partition;
+        Self::open_at(node, id, count, ttl_ms).await
+    }
+
+    /// Like `open`, on a partition that `node` leads.
+    pub async fn open_at(node: Node, id: PartitionId, count: usize, ttl_ms: u64) -> Self {
         let open = |number: usize| {
             let (node, id) = (node.clone(), id.clone());
             async move {

@@ -3,6 +3,7 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of this")]
 #![allow(clippy::unwrap_used)] // helpers of tests
 
+pub mod clock;
 pub mod crowd;
 pub mod operations;
 

@@ -2,12 +2,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_core::command::{Command, RegistryOp};
 use coterie_core::{PartitionId, QueueId, version};
-use coterie_env::{Clock, Env, Listener, Network, Stream};
+use coterie_env::{Env, Listener, Network, Stream};
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use coterie_proto::{peer, v1};
 use coterie_sidecar::applications::tasks::{Consumer, QueueAddress};
@@ -16,6 +15,7 @@ use futures_util::FutureExt;
 use tokio_util::sync::CancellationToken;
 
 use crate::broken_link::until;
+use crate::common::clock::SkippingClock;
 use crate::common::operations::Operations;
 use crate::common::{Sidecar, begin_client, groups_at};
 
@@ -41,22 +41,6 @@ impl Network for OneWayNetwork {
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         coterie_env::real().network.listen(address).await
-    }
-}
-
-/// A clock that skips time, as it seems to do for a process that was paused.
-pub(crate) struct SkippingClock {
-    pub(crate) real: Arc<dyn Clock>,
-    pub(crate) skipped_ms: AtomicU64,
-}
-
-impl Clock for SkippingClock {
-    fn monotonic_ms(&self) -> u64 {
-        self.real.monotonic_ms() + self.skipped_ms.load(Ordering::Relaxed)
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.real.wall_ms()
     }
 }
 
@@ -115,12 +99,12 @@ async fn consumer_with_task(member: &Sidecar, client: &Node, confirm_timeout_ms:
 async fn a_sidecar_past_its_deadline_delivers_a_task_only_after_a_keep_alive() {
     let scenario = async {
         let member = ready_member().await;
-        let clock = Arc::new(SkippingClock { real: coterie_env::real().clock, skipped_ms: AtomicU64::new(0) });
+        let clock = SkippingClock::new();
         let env = Env { clock: clock.clone(), ..coterie_env::real() };
         let (client, _) = begin_client(env, "pod", &member.node, 5_000).await;
         let mut consumer = consumer_with_task(&member, &client, None).await;
 
-        clock.skipped_ms.store(5_000, Ordering::Relaxed);
+        clock.skip(5_000);
         assert!(consumer.next().now_or_never().is_none());
         assert_eq!(consumer.next().await.unwrap().0.value, "hello");
     };
