@@ -34,8 +34,9 @@ pub fn next_leadership_transfer(
         name != own
             && !member.is_retired
             && partition.is_in_sync(member)
-            && is_eligible(id, name)
             && count(name) + 2 <= count(own)
+            // Last, because it may read every session of the partition.
+            && is_eligible(id, name)
     };
     let led = partitions.iter().filter(|(id, ..)| leaders.get(id) == Some(own));
     let better = led.filter_map(|(id, _, partition)| {
