@@ -71,6 +71,11 @@ impl Caller {
         Self { roles: Roles { member: true, client: true, operator: false }, ..Self::default() }
     }
 
+    #[cfg(test)]
+    pub(super) fn with_certificate(der: &'static [u8]) -> Self {
+        Self { certificate: Some(PeerCertificate::parse(der.into())), ..Self::default() }
+    }
+
     /// Returns the one sidecar to which the caller's certificate is bound.
     pub(crate) fn sidecar(&self) -> Option<&str> {
         self.certificate.as_ref()?.subject.sidecar.as_deref()

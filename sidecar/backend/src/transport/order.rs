@@ -62,6 +62,17 @@ mod tests {
     }
 
     #[test]
+    fn a_caller_that_claims_the_run_of_another_does_not_block_it() {
+        let order = RouteOrder::default();
+        let admits = |certificate, route| {
+            order.admits(&Caller::with_certificate(certificate), &Opening { from_run: 7, route, ..Opening::default() })
+        };
+        assert!(admits(b"impostor", u64::MAX));
+        assert!(admits(b"owner", 2));
+        assert!(!admits(b"owner", 1));
+    }
+
+    #[test]
     fn a_sender_is_remembered_while_a_whole_fleet_writes_and_is_forgotten_in_the_end() {
         const FLEET: u64 = 10_000;
         let order = RouteOrder::default();
