@@ -21,7 +21,9 @@ use futures_util::stream::{BoxStream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::codegen::http;
 use tonic::{Request, Response, Status, Streaming};
+use tower::util::MapResponseLayer;
 
 use crate::applications::messages::{Messages, ReceiverAddress, RequiredRole};
 use crate::applications::rate_limiters::{LimiterAddress, PermitRequest, RateLimiters};
@@ -81,12 +83,20 @@ pub(crate) async fn serve(
         .http2_keepalive_interval(Some(Duration::from_millis(limits::ACCEPTED_KEEP_ALIVE_MS)))
         .http2_keepalive_timeout(Some(Duration::from_millis(limits::ACCEPTED_KEEP_ALIVE_MS)))
         .http2_max_pending_accept_reset_streams(Some(coterie_core::limits::WATCHES_MAX))
+        .layer(MapResponseLayer::new(with_fixed_date))
         .add_service(peers)
         .add_service(admin)
         .add_service(backups)
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), stop.cancelled())
         .await
         .map_err(io::Error::other)
+}
+
+/// Keeps hyper from adding the current date, which tonic cannot switch off. HTTP/2 stores each second's date in the header tables
+/// of both ends. Those small blocks outlive a burst of pods, and would keep its pages of memory resident.
+fn with_fixed_date(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
+    response.headers_mut().insert(http::header::DATE, http::HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT"));
+    response
 }
 
 fn viewer(caller: &Caller) -> Viewer {
