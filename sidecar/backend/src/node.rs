@@ -129,6 +129,7 @@ impl BackendNode {
             context.spawn("peer-monitor", context.peer_monitor().clone().run(peers, ticker, context.stopping()));
             context.peers().spawn_until_stop("topology", Box::pin(self.0.topology.clone().run(context.clone())));
         }
+        context.peers().spawn_until_stop("route-order", Box::pin(context.peers().clone().forget_silent_senders()));
         let (management_client, stop) = (context.management_client().clone(), context.stopping());
         context.spawn("confirmations", async move { management_client.run_confirmations(stop).await });
         let (presences, application) = (self.0.presences.clone(), context.config().application.clone());

@@ -195,6 +195,15 @@ impl Peers {
         &self.0.write_order
     }
 
+    /// Frees what departed senders have left in both orders.
+    pub(crate) async fn forget_silent_senders(self) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(limits::SENDER_KEPT_MS)).await;
+            self.0.order.forget_silent();
+            self.0.write_order.forget_silent();
+        }
+    }
+
     fn route(&self, member: &MemberName) -> Option<Arc<Route>> {
         self.known().get(member).map(|known| known.route.clone())
     }

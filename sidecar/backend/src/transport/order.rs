@@ -45,6 +45,12 @@ impl RouteOrder {
         }
         is_newest
     }
+
+    /// Forgets the senders that have been silent since the previous call, and frees their table.
+    pub(crate) fn forget_silent(&self) {
+        let Generations { recent, earlier } = &mut *self.0.lock().expect("no panic while the lock is held");
+        *earlier = std::mem::take(recent);
+    }
 }
 
 #[cfg(test)]
@@ -70,6 +76,20 @@ mod tests {
         assert!(admits(b"impostor", u64::MAX));
         assert!(admits(b"owner", 2));
         assert!(!admits(b"owner", 1));
+    }
+
+    #[test]
+    fn a_sender_is_forgotten_only_after_a_whole_period_of_silence() {
+        let order = RouteOrder::default();
+        let admits =
+            |from_run, route| order.admits(&Caller::default(), &Opening { from_run, route, ..Opening::default() });
+        assert!(admits(7, 2) && admits(8, 2));
+
+        order.forget_silent();
+        assert!(!admits(7, 1));
+        order.forget_silent();
+        assert!(!admits(7, 1));
+        assert!(admits(8, 1));
     }
 
     #[test]
