@@ -74,10 +74,11 @@ pub const TUNNELS_MAX: usize = 1_024;
 pub const TUNNEL_CHUNK_BYTES: usize = 32 * 1024;
 /// A tunnel that moves nothing for this long closes. The connection inside has missed its HTTP/2 pings by then.
 pub const TUNNEL_STALL_MS: u64 = 5 * PEER_KEEP_ALIVE_MS;
-/// A sender's newest route is remembered until at least this many others have sent after it. That covers a fleet of 10,000
+/// A sender's newest route may be forgotten once this many others have sent after it. That covers a fleet of 10,000
 /// client sidecars, and fills a hash table of half a MiB.
 pub const SENDERS_KEPT: usize = 14_000;
-/// A silent sender's route is remembered for at least this long. Its replaced connections answer no ping, so they close far sooner.
+/// A sender's newest route may also be forgotten after this much silence. Its replaced connections answer no ping, so they
+/// close far sooner.
 pub const SENDER_KEPT_MS: u64 = 30 * ACCEPTED_KEEP_ALIVE_MS;
 /// How long a sidecar waits for its first certificate before it exits with the reason. Kubernetes would restart it
 /// after 120 s.

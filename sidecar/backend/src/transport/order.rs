@@ -12,8 +12,8 @@ use crate::transport::connection::Caller;
 #[derive(Default)]
 pub(crate) struct RouteOrder(Mutex<Generations>);
 
-/// When `recent` is full, it replaces `earlier`. Entries outlive their connections, so each table is one allocation. Small
-/// allocations would keep the allocator's pages of departed pods resident.
+/// `recent` replaces `earlier` when it is full, and periodically. Entries outlive their connections, so each table is one
+/// allocation. Small allocations would keep the allocator's pages of departed pods resident.
 #[derive(Default)]
 struct Generations {
     recent: HashMap<Sender, u64>,
