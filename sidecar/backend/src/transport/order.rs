@@ -57,56 +57,54 @@ impl RouteOrder {
 mod tests {
     use super::*;
 
+    fn admits(order: &RouteOrder, from_run: u64, route: u64) -> bool {
+        order.admits(&Caller::default(), &Opening { from_run, route, ..Opening::default() })
+    }
+
     #[test]
     fn a_message_on_a_former_route_is_refused_once_a_later_route_has_delivered_one() {
         let order = RouteOrder::default();
-        let admits =
-            |from_run, route| order.admits(&Caller::default(), &Opening { from_run, route, ..Opening::default() });
-        assert!(admits(7, 1) && admits(7, 1) && admits(7, 4));
-        assert!(!admits(7, 1));
-        assert!(admits(7, 4) && admits(8, 1));
+        assert!(admits(&order, 7, 1) && admits(&order, 7, 1) && admits(&order, 7, 4));
+        assert!(!admits(&order, 7, 1));
+        assert!(admits(&order, 7, 4) && admits(&order, 8, 1));
     }
 
     #[test]
     fn a_caller_that_claims_the_run_of_another_does_not_block_it() {
         let order = RouteOrder::default();
-        let admits = |certificate, route| {
+        let admits_caller = |certificate, route| {
             order.admits(&Caller::with_certificate(certificate), &Opening { from_run: 7, route, ..Opening::default() })
         };
-        assert!(admits(b"impostor", u64::MAX));
-        assert!(admits(b"owner", 2));
-        assert!(!admits(b"owner", 1));
+        assert!(admits_caller(b"impostor", u64::MAX));
+        assert!(admits_caller(b"owner", 2));
+        assert!(!admits_caller(b"owner", 1));
     }
 
     #[test]
     fn a_sender_is_forgotten_only_after_a_whole_period_of_silence() {
         let order = RouteOrder::default();
-        let admits =
-            |from_run, route| order.admits(&Caller::default(), &Opening { from_run, route, ..Opening::default() });
-        assert!(admits(7, 2) && admits(8, 2));
+        assert!(admits(&order, 7, 2) && admits(&order, 8, 2));
 
         order.forget_silent();
-        assert!(!admits(7, 1));
+        assert!(!admits(&order, 7, 1));
         order.forget_silent();
-        assert!(!admits(7, 1));
-        assert!(admits(8, 1));
+        assert!(!admits(&order, 7, 1));
+        assert!(admits(&order, 8, 1));
     }
 
     #[test]
     fn a_sender_is_remembered_while_a_whole_fleet_writes_and_is_forgotten_in_the_end() {
         const FLEET: u64 = 10_000;
         let order = RouteOrder::default();
-        let admits =
-            |from_run, route| order.admits(&Caller::default(), &Opening { from_run, route, ..Opening::default() });
 
         // Five fleets replace each other, so the tables fill at different moments.
         let runs = 0..5 * FLEET;
         for run in runs.clone() {
-            assert!(admits(run, 2));
+            assert!(admits(&order, run, 2));
             if run % FLEET == FLEET - 1 {
-                assert!((run + 1 - FLEET..=run).all(|run| !admits(run, 1)));
+                assert!((run + 1 - FLEET..=run).all(|run| !admits(&order, run, 1)));
             }
         }
-        assert!(admits(runs.start, 1));
+        assert!(admits(&order, runs.start, 1));
     }
 }
