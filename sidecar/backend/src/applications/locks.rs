@@ -33,6 +33,7 @@ use coterie_core::rights::Action;
 use coterie_core::{ErrorCode, LockName, PartitionId, Rejection, RequestId, Revision, Token};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
+use scopeguard::ScopeGuard;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -470,20 +471,23 @@ impl Locks {
         let command = Command::Lock { name: lock.clone(), op: LockOp::Release(token) };
         let is_local = self.tokens().get_mut(&key).map(|entry| entry.held = None).is_some();
 
+        // The holder has stopped acting on the lock, even if the call is cancelled or its outcome is unknown.
+        let completion = scopeguard::guard((), |()| {
+            if self.remove_token(&key) {
+                self.release_in_background(key.clone(), None);
+            }
+        });
         let released = self.0.router.write(request, partition, command, deadline).await;
         if released.is_ok() && !is_local {
             self.0.router.audit(Action::ReleaseForeignLock, partition, &format!("lock/{lock}"));
         }
-        match released.as_ref().map_err(|rejection| rejection.code) {
-            Ok(_) | Err(ErrorCode::TokenUnknown) => _ = self.remove_token(&key),
-            // The holder has stopped acting on the lock, whatever the outcome is.
-            Err(ErrorCode::Unknown) => {
-                if self.remove_token(&key) {
-                    self.release_in_background(key, None);
-                }
-            }
-            Err(_) => {}
+        match &released {
+            Err(rejection) if rejection.code == ErrorCode::Unknown => return Err(rejection.clone()),
+            Err(rejection) if rejection.code != ErrorCode::TokenUnknown => {}
+            Ok(_) | Err(_) => _ = self.remove_token(&key),
         }
+
+        ScopeGuard::into_inner(completion);
         released.map(|(revision, _)| revision)
     }
 

@@ -1,6 +1,7 @@
 //! Configuration, and members that start, die and move. A test that disturbs a cluster has its own.
 
 mod additions;
+mod cancelled_calls;
 mod client_watches;
 mod clients;
 mod config;

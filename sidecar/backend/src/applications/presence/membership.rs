@@ -264,7 +264,7 @@ impl Membership {
 
         let is_removed = self.session.listed_claims().has_ended(self.id.0, Revision(self.id.0))
             || self.reflector.with(|group_state| group_state.is_gone(self.id));
-        let until_ms = match control.withdrawn || is_removed || end.is_some() {
+        let until_ms = match control.is_withdrawn() || is_removed || end.is_some() {
             true => 0,
             false => status.valid_until_ms.min(self.lease_until_ms()),
         };
@@ -290,7 +290,7 @@ impl Membership {
 
     /// Renews the membership's lease. Fails if it has none, or the lease has expired.
     pub(super) fn renew_lease(&self) -> Result<(), Rejection> {
-        if self.lock().withdrawn || !self.lease.as_ref().is_some_and(Liveness::confirm) {
+        if self.lock().is_withdrawn() || !self.lease.as_ref().is_some_and(Liveness::confirm) {
             return Err(no_local_lease(self.id, &self.group));
         }
         self.control_changed.notify_one();
@@ -336,12 +336,12 @@ impl Membership {
 
     /// Stops promising leadership and shards.
     pub(super) fn withdraw(&self) {
-        self.change(|control| control.withdrawn = true);
+        self.change(|control| control.withdrawals += 1);
     }
 
-    /// Undoes [`Membership::withdraw`] after a leave was rejected.
+    /// Undoes one [`Membership::withdraw`], after its leave was rejected.
     pub(super) fn reinstate(&self) {
-        self.change(|control| control.withdrawn = false);
+        self.change(|control| control.withdrawals -= 1);
     }
 
     /// Records that the application has stopped acting for `term`.
@@ -426,7 +426,7 @@ impl Membership {
 
     /// Reports that the member has left its group, unless this sidecar has made it leave.
     fn report_removal(&self) {
-        if !self.lock().withdrawn && !self.has_ended() && !self.session.is_lost() {
+        if !self.lock().is_withdrawn() && !self.has_ended() && !self.session.is_lost() {
             self.held.report_removal();
         }
     }
@@ -465,7 +465,7 @@ impl Membership {
             // An extension of a live session changes nothing for a member that is not elected.
             let is_idle = !self.elected().0 && self.state.borrow().session == SessionState::Live;
             let session = if is_idle { &mut disruptions } else { &mut session };
-            let may_expire = expired.is_some() && !self.lock().withdrawn;
+            let may_expire = expired.is_some() && !self.lock().is_withdrawn();
             tokio::select! {
                 _ = group_state.changed() => {}
                 changed = session.changed() => if changed.is_err() { self.end(MembershipEnd::Stopped) },

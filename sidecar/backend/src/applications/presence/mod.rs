@@ -10,9 +10,6 @@
 //! that promise: it released, left, or closed its connection. Otherwise a membership *withdraws* (stops promising), waits
 //! out its promise, and then leaves.
 //!
-//! A leave is proposed repeatedly, with one request ID, until it is committed, the session is lost (which also removes
-//! the member), or the process stops.
-//!
 //! `reflector` watches each group once for all its local memberships.
 //! [`state`] decides whether a membership leads and until when. `membership` publishes that. Leadership is never
 //! promised past the session's deadline, whatever the watch shows.
@@ -25,10 +22,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence};
+use coterie_core::command::{Absence, GroupView, Presence};
 use coterie_core::machine::ClaimRef;
-use coterie_core::rights::Action;
-use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term, version};
+use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term};
 use coterie_env::{Env, OpaqueArc};
 use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
@@ -43,6 +39,7 @@ use crate::routing::router::Router;
 mod candidacy;
 mod drain;
 mod join;
+mod leave;
 mod membership;
 mod probe;
 mod reflector;
@@ -307,36 +304,6 @@ impl Presences {
         }
     }
 
-    /// Removes a member at an application's request. The member may belong to another sidecar.
-    ///
-    /// # Errors
-    /// Any rejection from the partition.
-    pub async fn leave(
-        &self,
-        address @ (partition, group): &GroupAddress,
-        member: MemberId,
-        request: RequestId,
-        deadline: Deadline,
-    ) -> Result<Revision, Rejection> {
-        let membership = self.find(address, member);
-        if let Some(membership) = &membership {
-            membership.withdraw();
-        }
-        let command = Command::Group { name: group.clone(), op: GroupOp::Leave(member) };
-        let left = self.0.router.write(request, partition, command, deadline).await;
-        match (&left, &membership) {
-            (Ok(_), Some(membership)) => membership.end(MembershipEnd::Left),
-            // The member may have left, so it stays withdrawn and the leave is completed in the background.
-            (Err(rejection), Some(membership)) if rejection.code == ErrorCode::Unknown => {
-                self.leave_in_background(membership, None)
-            }
-            (Err(_), Some(membership)) => membership.reinstate(),
-            (Ok(_), None) => self.0.router.audit(Action::RemoveForeignMember, partition, &format!("group/{group}")),
-            (Err(_), None) => {}
-        }
-        left.map(|(revision, _)| revision)
-    }
-
     /// Returns whether a member or a leadership of this group is on this sidecar.
     pub fn holds(&self, address: &GroupAddress, claim: ClaimRef<'_>) -> bool {
         match claim {
@@ -394,49 +361,6 @@ impl Presences {
             let members = table.memberships.values().flat_map(BTreeMap::values);
             (presence, members.filter(|membership| membership.kind.presence() == presence).count())
         })
-    }
-
-    /// Withdraws a membership and leaves in the background. `absence` is `None` if the application has asked for it.
-    fn leave_in_background(&self, membership: &Arc<Membership>, absence: Option<Absence>) {
-        membership.withdraw();
-        let this = self.clone();
-        let membership = Arc::clone(membership);
-        self.spawn("presence-leave", async move { this.leave_until_done(&membership, absence).await });
-    }
-
-    /// Proposes the leave until it is committed or the membership has ended.
-    async fn leave_until_done(&self, membership: &Membership, absence: Option<Absence>) {
-        let (router, member) = (&self.0.router, membership.id);
-        let write = async |op| {
-            let command = Command::Group { name: membership.group.clone(), op };
-            router.write_until_done(&membership.partition, &command, &self.0.stopping).await
-        };
-        let leave = async {
-            if let Some(cause) = absence.filter(|_| router.machine_version() >= version::TERM_HISTORY) {
-                match write(GroupOp::LeaveAbsent { member, cause }).await {
-                    // The partition lags behind the management group.
-                    Some(Err(rejection)) if rejection.code == ErrorCode::NotInThisVersion => {}
-                    left => return left,
-                }
-            }
-            write(GroupOp::Leave(member)).await
-        };
-
-        let mut ended = membership.ended();
-        let left = tokio::select! {
-            left = leave => left,
-            _ = ended.wait_for(Option::is_some) => return,
-        };
-        match left {
-            Some(Ok(_)) => membership.end(MembershipEnd::Left),
-            Some(Err(rejection)) => {
-                if !is_already_gone(rejection.code) {
-                    tracing::warn!(group = %membership.group, member = membership.id.0, %rejection, "background leave failed");
-                }
-                membership.end(MembershipEnd::Gone);
-            }
-            None => {}
-        }
     }
 
     /// Returns the session state of a local member. Returns `None` if there is no such member, or if `leads` is set and

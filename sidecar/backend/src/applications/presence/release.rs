@@ -51,7 +51,11 @@ impl Presences {
         if !members.iter().any(|membership| membership.elected() == (true, term)) {
             match self.0.router.read_group(partition, group).await? {
                 Some(view) if view.term < term => return Ok((view.revision, Reply::Group(Box::new(view)))),
-                Some(view) if view.term == term => check_leads_here(group, &view, &members)?,
+                Some(view) if view.term == term => {
+                    check_leads_here(group, &view, &members)?;
+                    // Only the release of a known election is completed.
+                    members.iter().for_each(|membership| membership.reflector.learn_election(&view));
+                }
                 Some(_) | None => {}
             }
         }

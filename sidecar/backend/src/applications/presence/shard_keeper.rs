@@ -130,6 +130,9 @@ impl ShardKeeper<'_> {
             // The call that took the shards may have been cancelled.
             if ledger.owned_count() > 0 {
                 self.shards.count.get_or_init(|| count);
+                if self.membership.confirmations.is_some() && !self.shards.liveness.initialized() {
+                    self.confirm();
+                }
             }
         });
     }

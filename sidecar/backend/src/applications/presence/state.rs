@@ -191,8 +191,8 @@ impl fmt::Display for Suspension {
 /// The local limits on a membership's leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipControl {
-    /// The member is about to leave, and nothing more is promised.
-    pub withdrawn: bool,
+    /// The number of reasons for which the member is about to leave. A rejected leave takes back only its own.
+    pub withdrawals: u64,
     /// The application has released this term and all earlier ones.
     pub released: Option<Term>,
     /// The last term whose release this sidecar has taken over from a failed call.
@@ -208,9 +208,14 @@ pub struct MembershipControl {
 }
 
 impl MembershipControl {
+    /// Returns whether the member is about to leave, so that nothing more is promised.
+    pub fn is_withdrawn(&self) -> bool {
+        self.withdrawals > 0
+    }
+
     /// Returns whether a term must not be promised.
     pub fn has_given_up(&self, term: Term) -> bool {
-        self.withdrawn
+        self.is_withdrawn()
             || self.suspension.is_some_and(|cause| cause != Suspension::UnfinishedWork(term))
             || self.released >= Some(term)
             || self.last_term.is_some_and(|last| term > last)

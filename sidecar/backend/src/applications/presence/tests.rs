@@ -156,7 +156,7 @@ fn d16_a_draining_sidecar_promises_no_later_term() {
 #[test]
 fn d20_a_silent_application_stays_a_member_until_its_promise_ends() {
     let group_state = led_by_own();
-    let promised = MembershipControl { withdrawn: true, promised: Some((Term(1), 90)), ..MembershipControl::default() };
+    let promised = MembershipControl { withdrawals: 1, promised: Some((Term(1), 90)), ..MembershipControl::default() };
     assert_eq!(leads(&group_state, live_until(100), &promised, 10), None);
     assert_eq!(promised.promise_left_ms(OWN, &group_state, 10), 80);
     assert_eq!(promised.promise_left_ms(OWN, &group_state, 90), 0);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coterie_core::command::{QueueOp, Reply};
 use coterie_core::{ConsumerId, ErrorCode, QueueId, Rejection, TaskId};
+use scopeguard::ScopeGuard;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
@@ -34,8 +35,11 @@ impl Tasks {
     pub async fn start(&self, address: &QueueAddress, attempt: Attempt, deadline: Deadline) -> Result<(), Rejection> {
         let Some(late_consumer) = self.record_start(address, attempt)? else { return Ok(()) };
 
-        let lost = self.report_working(address, late_consumer, [attempt].into(), deadline).await;
-        if lost.inspect_err(|_| self.forget_start(address, attempt))?.is_empty() {
+        let undo = scopeguard::guard((), |()| self.forget_start(address, attempt));
+        let lost = self.report_working(address, late_consumer, [attempt].into(), deadline).await?;
+        ScopeGuard::into_inner(undo);
+
+        if lost.is_empty() {
             return Ok(());
         }
         let (task, attempt) = attempt;
@@ -46,7 +50,7 @@ impl Tasks {
         Err(Rejection::new(ErrorCode::TaskUnknown, message))
     }
 
-    /// Stops extending an attempt whose start or settlement has failed, because its consumer may have given up on it.
+    /// Stops extending an attempt whose start or settlement has failed or was cancelled. Its consumer may have given up.
     pub fn forget_start(&self, address: &QueueAddress, attempt: Attempt) {
         if let Some(feed) = self.feeds().get_mut(address) {
             feed.consumers.values_mut().for_each(|consumer| consumer.started.settle(attempt));

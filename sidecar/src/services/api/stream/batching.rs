@@ -100,7 +100,7 @@ impl PendingWrite {
                 Completion::Response(response(written, |(revision, previous)| answer(revision, previous)))
             }
             (Self::Settlement { operation, pending, answer }, written) => {
-                let settled = pending.finish(ops, written);
+                let settled = pending.finish(written);
                 ops.count(operation, latency, &settled);
                 Completion::Response(response(settled, answer))
             }

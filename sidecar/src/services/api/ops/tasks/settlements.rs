@@ -7,7 +7,7 @@ use coterie_proto::v1;
 
 use super::{OperationClass, Ops, Result, task, unexpected_reply};
 use crate::applications::sessions::RATE_MARGIN;
-use crate::applications::tasks::QueueAddress;
+use crate::applications::tasks::{QueueAddress, Tasks};
 use crate::base::rejections::invalid;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::ops::one_short_line;
@@ -97,11 +97,23 @@ fn without_reason(ops: &Ops, error: &AttemptError) -> Result<Settlement> {
     }
 }
 
-/// A settlement whose command is being written.
+/// A settlement whose command is being written. Dropping it tells the consumer's feed, so a cancelled call does that too.
 pub(in crate::services::api) struct PendingSettlement {
+    tasks: Tasks,
     address: QueueAddress,
     task: TaskId,
     attempt: u32,
+    is_settled: bool,
+}
+
+impl Drop for PendingSettlement {
+    fn drop(&mut self) {
+        if self.is_settled {
+            self.tasks.mark_settled(&self.address, self.task, self.attempt);
+        } else {
+            self.tasks.forget_start(&self.address, (self.task, self.attempt));
+        }
+    }
 }
 
 impl PendingSettlement {
@@ -120,25 +132,17 @@ impl PendingSettlement {
             other => other,
         };
         let command = address.command(QueueOp::Settle { task, attempt, settlement });
-        Ok((command, Self { address, task, attempt }))
+        Ok((command, Self { tasks: ops.backend().tasks.clone(), address, task, attempt, is_settled: false }))
     }
 
     /// Completes the settlement with the result of its write.
-    pub(in crate::services::api) fn finish(
-        self,
-        ops: &Ops,
-        written: Result<(Revision, Reply)>,
-    ) -> Result<v1::SettleResponse> {
+    pub(in crate::services::api) fn finish(mut self, written: Result<(Revision, Reply)>) -> Result<v1::SettleResponse> {
         let settled = written.and_then(|(revision, reply)| match reply {
             Reply::SettledTooLate(rejection) => Err(rejection),
             _ => Ok(v1::SettleResponse { revision: revision.0, valid_ms: 0 }),
         });
         // The holder also stops working on a task that another consumer has taken over.
-        if settled.as_ref().err().is_none_or(|rejection| rejection.code == ErrorCode::TaskUnknown) {
-            ops.backend().tasks.mark_settled(&self.address, self.task, self.attempt);
-        } else {
-            ops.backend().tasks.forget_start(&self.address, (self.task, self.attempt));
-        }
+        self.is_settled = settled.as_ref().err().is_none_or(|rejection| rejection.code == ErrorCode::TaskUnknown);
         settled
     }
 }
@@ -181,7 +185,7 @@ impl Ops {
             let (command, pending) = PendingSettlement::prepare(self, address, request)?;
             let router = &self.backend().router;
             let written = router.write(caller.request, &pending.address.partition, command, caller.deadline).await;
-            pending.finish(self, written)
+            pending.finish(written)
         })
         .await
     }
