@@ -154,7 +154,7 @@ impl Presences {
         (self.0.env.clock.monotonic_ms() < until_ms).then_some((token, session))
     }
 
-    /// Releases the shards that a member owns under these tokens, and waits until that is committed.
+    /// Releases the shards that a member owns under these tokens. The sidecar commits that whether or not the call waits.
     ///
     /// # Errors
     /// `member_unknown` if the owner is on another sidecar and so may still act. After `unknown` or a rejection from the
@@ -164,6 +164,7 @@ impl Presences {
         address: &GroupAddress,
         member: MemberId,
         shards: &[(u32, Token)],
+        waits_for_commit: bool,
         deadline: Deadline,
     ) -> Result<(), Rejection> {
         let Some(membership) = self.find(address, member) else {
@@ -180,6 +181,9 @@ impl Presences {
         if has_unseen {
             keeper.refresh(deadline).await?;
             release();
+        }
+        if !waits_for_commit {
+            return Ok(());
         }
 
         tokio::select! {

@@ -6,7 +6,6 @@ use coterie_core::{ErrorCode, MemberId, Rejection, Token, validate, version};
 use coterie_proto::v1;
 use coterie_proto::v1::shards_event::Kind;
 use coterie_replication::ReadKind;
-use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, StreamExt as _};
 
 use super::{
@@ -105,14 +104,8 @@ impl Ops {
             let shards = released_shards(&shards)?;
             let (address, member) = self.locate_member(&group, &partition_group, member, deadline).await?;
 
-            let releasing = self.backend().presences.release_shards(&address, member, &shards, deadline);
             let permit = self.inner.waiting_shard_releases.try_acquire();
-            if permit.is_err() && self.is_local_member(&address, member) {
-                // The first poll records the release, which the sidecar then completes by itself.
-                releasing.now_or_never().transpose()?;
-            } else {
-                releasing.await?;
-            }
+            self.backend().presences.release_shards(&address, member, &shards, permit.is_ok(), deadline).await?;
             Ok(v1::ReleaseShardsResponse {})
         })
         .await
