@@ -134,6 +134,8 @@ impl RaftEngine {
             Some(why) => Error::Unreadable(unreadable_message(&id, why)),
             None => Error::Start(id.clone(), source),
         })?;
+        // The metrics list no voters until openraft's task has started. They also report it if that start has failed.
+        let _ = raft.with_raft_state(|_| ()).await;
 
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
         let engine = Arc::new(Self {

@@ -437,3 +437,15 @@ async fn a_restart_does_not_make_a_stale_read_younger() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_knows_its_voters_as_soon_as_it_is_open() {
+    let mut cluster = Cluster::formed(3).await;
+    let (revision, _) = cluster.commit(create("a")).await;
+    cluster.applied(1, revision).await;
+    let voters = cluster.replica(1).membership().voters;
+
+    cluster.stop(1).await;
+    cluster.start(1).await;
+    assert_eq!(cluster.replica(1).membership().voters, voters);
+}
