@@ -342,8 +342,8 @@ fmt: needs-cargo ## format everything
 	$(CARGO) fmt --all
 	cd tests/sim && $(CARGO) fmt
 
-deny: needs-cargo ## licences, duplicate and unwanted crates, their sources (no network is needed)
-	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --offline --log-level error check licenses bans sources; \
+deny: needs-cargo ## licences, duplicate and unwanted crates, their sources
+	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --locked --log-level error check licenses bans sources; \
 	else echo 'deny: SKIPPED, cargo-deny is missing: cargo install --locked cargo-deny'; fi
 
 advisories: needs-cargo ## known vulnerabilities of the dependencies; downloads the RustSec database

@@ -26,8 +26,6 @@ jobs:
         with:
           tool: cargo-deny
       - run: go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-      # `make deny` runs offline, and needs the crates of every platform.
-      - run: cargo fetch --locked
       - run: make lint deny
 
   test:
