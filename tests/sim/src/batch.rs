@@ -57,8 +57,8 @@ const TENANT_REGRESSION_SEEDS: [u64; 2] = [2, 63072];
 /// The flag that selects the slow scenario.
 const SLOW: &str = "--slow";
 /// The regression seeds for `--slow`. The sessions of the first two take most of a timeout to open.
-/// The third forms a partition with a split vote.
-const SLOW_REGRESSION_SEEDS: [u64; 3] = [61000098, 61000225, 3983260773];
+/// The third forms a partition with a split vote. In the fourth, a follower sends bytes while the leader's answer is late.
+const SLOW_REGRESSION_SEEDS: [u64; 4] = [61000098, 61000225, 3983260773, 3852840307];
 /// The flag that selects the scenario of frozen applications. One fresh seed in so many also runs it.
 const FROZEN: &str = "--frozen";
 const FROZEN_ONE_OF: usize = 4;

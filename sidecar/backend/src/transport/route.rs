@@ -10,6 +10,7 @@ use std::time::Duration;
 use coterie_core::MemberName;
 use coterie_proto::peer::PingRequest;
 use coterie_proto::peer::peer_client::PeerClient;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -28,6 +29,8 @@ pub(super) struct Route {
     pub(super) for_uploads: OnceLock<PeerConnection>,
     /// A ping in the background awaits its response.
     pub(super) is_pinging: AtomicBool,
+    /// Notified when the peer has answered a ping in the background.
+    pub(super) ping_answered: Notify,
 }
 
 /// A connection that opens when it is first used, and the link on it.

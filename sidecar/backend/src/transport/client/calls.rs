@@ -137,8 +137,8 @@ impl Peers {
         }
     }
 
-    /// Waits until a member is silent while another answers. If all are silent, this sidecar's own network has become slow
-    /// or has failed, and the response that is under way remains its best chance.
+    /// Waits until a member is silent while another answers a ping. If all are silent, this sidecar's own network has become
+    /// slow or has failed, and the response that is under way remains its best chance.
     async fn silence_beside_others(&self, member: &MemberName) {
         loop {
             self.silence(member, Duration::from_millis(limits::ATTEMPT_MS_MAX)).await;
@@ -146,8 +146,9 @@ impl Peers {
 
             let others = self.members_by_connection(None, 0).into_iter().filter(|other| other != member);
             let others: Vec<_> = others.filter_map(|other| self.route(&other)).take(limits::RELAYS_ASKED_MAX).collect();
+            // Other bytes do not count: on a network that has just become slow, they may have been under way for long.
+            let mut answers: FuturesUnordered<_> = others.iter().map(|other| other.ping_answered.notified()).collect();
             others.iter().for_each(|other| self.ping_in_background(other));
-            let mut answers: FuturesUnordered<_> = others.iter().map(|it| it.main.monitor.read_after(since)).collect();
             tokio::select! {
                 biased;
                 () = route.main.monitor.read_after(since) => {}
@@ -168,13 +169,17 @@ impl Peers {
         let ping = async move {
             let (monitor, limit) = (&route.main.monitor, peers.0.spread.stall_timeout());
             let expected = monitor.with_round_trips(peers.0.timers.ping());
-            match route.ping(None, limit).await {
+            let result = route.ping(None, limit).await;
+            match result {
                 // A second ping tells a pause that has ended from a link that stays slow.
                 PingResult::Answered { .. } if monitor.round_trip() > expected => _ = route.ping(None, limit).await,
                 PingResult::WrongMember => peers.forget_seen_address(&route.destination.member),
                 PingResult::Answered { .. } | PingResult::Failed => {}
             }
             route.is_pinging.store(false, Ordering::Relaxed);
+            if result.is_answered() {
+                route.ping_answered.notify_waiters();
+            }
         };
         self.spawn_until_stop("ping", Box::pin(ping));
     }

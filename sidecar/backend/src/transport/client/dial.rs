@@ -11,6 +11,7 @@ use coterie_core::config::Address;
 use coterie_proto::peer::Opening;
 use coterie_proto::peer::peer_client::PeerClient;
 use hyper_util::rt::TokioIo;
+use tokio::sync::Notify;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{Peers, no_address, tunnel};
@@ -45,6 +46,7 @@ impl Peers {
             spare: OnceLock::new(),
             for_uploads: OnceLock::new(),
             is_pinging: AtomicBool::new(false),
+            ping_answered: Notify::new(),
         })
     }
 
