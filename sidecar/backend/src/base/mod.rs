@@ -1,6 +1,7 @@
 //! Small types that every layer uses. They import no other layer.
 
 pub(crate) mod audit;
+pub mod buffers;
 pub mod deadline;
 pub mod error;
 pub mod grpc_status;

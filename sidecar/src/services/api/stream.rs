@@ -28,6 +28,7 @@ use super::map_feed::MapMessage;
 use super::ops::entries::EntryWrite;
 use super::ops::tasks::submissions::SubmittedTask;
 use super::ops::{OperationClass, Ops};
+use crate::base::buffers::trim_drained;
 use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
 use crate::base::rejections::invalid;
 use crate::base::traces::{Span, SpanContext};
@@ -97,6 +98,7 @@ struct ActiveWatch {
 pub struct OperationStream {
     ops: Ops,
     incoming: Option<Streaming<v1::OperationBatch>>,
+    /// The rest of the last incoming batch, in that batch's own memory.
     backlog: VecDeque<v1::Operation>,
     /// Reads and writes that have not been sent to their partitions.
     batches: PendingBatches,
@@ -151,11 +153,12 @@ impl OperationStream {
                 self.start(operation);
                 continue;
             }
+            self.backlog = VecDeque::new();
             let Some(incoming) = &mut self.incoming else { return Ok(()) };
             match incoming.poll_next_unpin(cx) {
                 Poll::Ready(Some(Ok(batch))) => {
                     self.locations.refresh(&self.ops);
-                    self.backlog.extend(batch.operations);
+                    self.backlog = batch.operations.into();
                 }
                 Poll::Ready(Some(Err(status))) => return Err(status),
                 Poll::Ready(None) => self.incoming = None,
@@ -413,6 +416,7 @@ impl OperationStream {
             results.push(result);
         }
         self.ready_bytes -= total_bytes;
+        trim_drained(&mut self.ready, results.len());
         (!results.is_empty()).then_some(shared::ResultBatch { results })
     }
 }

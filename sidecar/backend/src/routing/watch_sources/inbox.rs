@@ -9,6 +9,8 @@ use coterie_mutants::{Point, rarely};
 use coterie_replication::WatchItem;
 use tokio::sync::Notify;
 
+use crate::base::buffers::trim_drained;
+
 /// What a watch reads from its source.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SourceUpdate {
@@ -110,6 +112,7 @@ impl Inbox {
         if let Some((item, bytes)) = pending.items.pop_front() {
             pending.counted -= usize::from(bytes.is_some());
             pending.bytes -= bytes.unwrap_or(0);
+            trim_drained(&mut pending.items, 1);
             return Some(SourceUpdate::Item(item));
         }
         pending.is_stale.take().map(SourceUpdate::Stale).or_else(|| pending.end.take().map(SourceUpdate::Ended))

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
+use crate::base::buffers::trim_drained;
+
 /// A bounded queue. Only its newest reader receives items.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
@@ -138,6 +140,8 @@ impl<T> Queue<T> {
             taken_bytes += bytes;
             taken.push(item);
         }
+        trim_drained(&mut inner.urgent, taken.len());
+        trim_drained(&mut inner.bulk, taken.len());
         wake_writer(inner);
         Poll::Ready(Some(taken))
     }
@@ -253,6 +257,22 @@ mod tests {
         assert_eq!(take(&queue).await, Some(vec![7]));
         assert_eq!(take(&queue).await, None);
         assert!(queue.push(Class::Bulk, 8, 1).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_queue_gives_back_the_memory_of_a_burst() {
+        let queue = Queue::new(2_000, 2_000);
+        for item in 0..1_000 {
+            queue.push(Class::Urgent, item, 1).unwrap();
+            queue.push(Class::Bulk, item, 1).unwrap();
+        }
+
+        while queue.lock().len() > 0 {
+            take(&queue).await;
+        }
+
+        let inner = queue.lock();
+        assert!(inner.urgent.capacity() + inner.bulk.capacity() < 100);
     }
 
     #[tokio::test]
