@@ -478,7 +478,9 @@ impl Tasks {
             WatchUpdate::Event(event) => {
                 *after = event.id;
                 match &event.kind {
-                    EventKind::Queue(QueueEvent::Settled { task, result }) => feed.record_result(*task, result.clone()),
+                    EventKind::Queue(QueueEvent::Settled { task, result }) => {
+                        feed.record_result(*task, result.clone(), self.0.env.clock.monotonic_ms());
+                    }
                     // Dropping the feed wakes the waiting producers, which then read the status.
                     EventKind::Queue(QueueEvent::Deleted) => {
                         feeds.remove(address);
@@ -545,7 +547,7 @@ impl Tasks {
         }
     }
 
-    /// Removes a feed that was unused since the last check. Returns whether the feed is gone.
+    /// Prunes a feed, and removes it if it was unused since the last check. Returns whether the feed is gone.
     fn remove_if_idle(&self, address: &QueueAddress) -> bool {
         let mut feeds = self.feeds();
         let Some(feed) = feeds.get_mut(address) else { return true };
@@ -553,6 +555,7 @@ impl Tasks {
             waiting.retain(|waiting| !waiting.is_closed());
             !waiting.is_empty()
         });
+        feed.drop_aged_results(self.0.env.clock.monotonic_ms());
         let is_idle = !std::mem::take(&mut feed.used) && !feed.is_needed();
         if is_idle {
             feeds.remove(address);

@@ -263,6 +263,8 @@ pub const FEED_LINGER_MS: u64 = 10_000;
 pub const FEED_OUTCOMES_KEPT: usize = 4_096;
 /// Bytes of those outcomes. The last one is kept whatever its size.
 pub const FEED_OUTCOMES_BYTES_MAX: usize = 1024 * 1024;
+/// How long a feed remembers an outcome. No producer takes longer to learn that its task was accepted.
+pub const FEED_OUTCOME_AGE_MS_MAX: u64 = coterie_core::limits::DEADLINE_MS_MAX;
 /// Deliveries to one consumer that a feed remembers: a few times its credit. Settled ones are forgotten first.
 pub const DELIVERIES_KEPT: usize = 4 * coterie_core::limits::CREDIT_MAX as usize;
 /// The drained consumer tags that a sidecar remembers. A consumer needs its tag only while it stops.

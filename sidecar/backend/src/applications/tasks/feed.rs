@@ -13,7 +13,8 @@ use uuid::Uuid;
 use super::started_attempts::StartedAttempts;
 use crate::applications::liveness::Liveness;
 use crate::applications::sessions::SessionStatus;
-use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOMES_BYTES_MAX, FEED_OUTCOMES_KEPT};
+use crate::base::buffers::trim_drained;
+use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOME_AGE_MS_MAX, FEED_OUTCOMES_BYTES_MAX, FEED_OUTCOMES_KEPT};
 
 /// A delivery with its details.
 pub type DeliveredTask = (Delivery, DeliveryDetails);
@@ -23,8 +24,9 @@ pub type DeliveredTask = (Delivery, DeliveryDetails);
 pub(super) struct QueueFeed {
     pub(super) consumers: BTreeMap<ConsumerId, LocalConsumer>,
     pub(super) waiting: BTreeMap<TaskId, Vec<oneshot::Sender<TaskResult>>>,
-    /// Recently settled tasks, oldest first. A task may be settled before its producer learns its ID.
-    ended: VecDeque<TaskId>,
+    /// Recently settled tasks with their monotonic milliseconds, oldest first. A task may be settled before its producer
+    /// learns its ID.
+    ended: VecDeque<(TaskId, u64)>,
     results: BTreeMap<TaskId, TaskResult>,
     /// The size of `results`.
     result_bytes: usize,
@@ -165,7 +167,7 @@ impl QueueFeed {
         }
     }
 
-    pub(super) fn record_result(&mut self, task: TaskId, result: TaskResult) {
+    pub(super) fn record_result(&mut self, task: TaskId, result: TaskResult, now_ms: u64) {
         for waiting in self.waiting.remove(&task).unwrap_or_default() {
             // The producer's deadline may have passed.
             let _ = waiting.send(result.clone());
@@ -174,15 +176,28 @@ impl QueueFeed {
         match self.results.insert(task, result) {
             // The task was redriven after its first result.
             Some(before) => self.result_bytes -= before.bytes(),
-            None => self.ended.push_back(task),
+            None => self.ended.push_back((task, now_ms)),
         }
         while self.ended.len() > FEED_OUTCOMES_KEPT
             || (self.result_bytes > FEED_OUTCOMES_BYTES_MAX && self.ended.len() > 1)
         {
-            let Some(task) = self.ended.pop_front() else { break };
-            self.result_bytes -= self.results.remove(&task).as_ref().map_or(0, TaskResult::bytes);
-            self.complete_after = self.complete_after.max(task);
+            self.drop_oldest_result();
         }
+    }
+
+    /// Drops the results that only the partition needs to know. Small allocations that live long would keep the memory
+    /// of every burst from the system.
+    pub(super) fn drop_aged_results(&mut self, now_ms: u64) {
+        while self.ended.front().is_some_and(|(_, ended_ms)| ended_ms + FEED_OUTCOME_AGE_MS_MAX < now_ms) {
+            self.drop_oldest_result();
+        }
+        trim_drained(&mut self.ended, 0);
+    }
+
+    fn drop_oldest_result(&mut self) {
+        let Some((task, _)) = self.ended.pop_front() else { return };
+        self.result_bytes -= self.results.remove(&task).as_ref().map_or(0, TaskResult::bytes);
+        self.complete_after = self.complete_after.max(task);
     }
 
     /// Returns a task's result if it is recent. A failed task may have been redriven since.
@@ -212,7 +227,7 @@ mod tests {
         let (mut feed, task) = (QueueFeed::after(Revision(5)), |revision| TaskId::from_revision(Revision(revision)));
         assert!(feed.complete_after < task(5), "the feed sees the result of the task that started it");
         for revision in 6..=6 + FEED_OUTCOMES_KEPT as u64 {
-            feed.record_result(task(revision), TaskResult::Done(None));
+            feed.record_result(task(revision), TaskResult::Done(None), 0);
         }
         assert_eq!((feed.ended.len(), feed.complete_after), (FEED_OUTCOMES_KEPT, task(6)));
         let ((notify, mut waiting), (sender, mut tasks)) = (oneshot::channel(), mpsc::unbounded_channel());
@@ -232,6 +247,19 @@ mod tests {
             "each attempt once"
         );
         assert_eq!(tasks.try_recv(), Err(mpsc::error::TryRecvError::Empty));
+    }
+
+    #[test]
+    fn a_feed_drops_a_result_after_the_longest_deadline_and_knows_that_it_lacks_it() {
+        let (old, recent) = (TaskId::from_revision(Revision(6)), TaskId::from_revision(Revision(7)));
+        let mut feed = QueueFeed::after(Revision(5));
+        feed.record_result(old, TaskResult::Done(None), 0);
+        feed.record_result(recent, TaskResult::Done(None), 1);
+
+        feed.drop_aged_results(1 + FEED_OUTCOME_AGE_MS_MAX);
+
+        assert_eq!((feed.result_of(old), feed.result_of(recent)), (None, Some(TaskResult::Done(None))));
+        assert_eq!(feed.complete_after, old);
     }
 
     #[test]
