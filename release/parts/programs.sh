@@ -28,6 +28,9 @@ build() ( # build ARCH DIRECTORY
   triple=$(triple_of "$1") COTERIE_CC=$(compiler_of "$1") RUSTC=$(rustc_of "$1")
   variable=${triple//-/_}
   export COTERIE_CC RUSTC "CARGO_TARGET_${variable^^}_LINKER=$root/release/linker.sh"
+  # Build scripts and macros are linked with the host's linker, which is set only for the host's own build. If both
+  # architectures shared them, each build would make Cargo compile the other's crates again.
+  [ "$1" = "$host_arch" ] || export CARGO_BUILD_BUILD_DIR=$target/cross
   built=$target/$triple/release
   flags=(--release --locked --target "$triple")
 
