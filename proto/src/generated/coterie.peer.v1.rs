@@ -23,6 +23,9 @@ pub struct TakePermitsRequest {
     /// How long the caller waits in all for a window that has the permits. 0: until it cancels.
     #[prost(uint64, tag = "9")]
     pub wait_ms: u64,
+    /// As in `Frames`.
+    #[prost(uint64, tag = "10")]
+    pub side: u64,
 }
 /// The response of `Peer.TakePermits`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -327,7 +330,8 @@ pub struct Frames {
     pub opening: ::core::option::Option<Opening>,
     #[prost(message, repeated, tag = "2")]
     pub frames: ::prost::alloc::vec::Vec<Frame>,
-    /// For an in-memory management group, the ID of the sender's leader epoch. No frames pass between two forks.
+    /// For an in-memory management group, the ID of the sender's leader epoch. For one on disks, a sender without a data
+    /// directory gives the XOR of the cluster ID's halves. No frames pass between different values, unless one is 0.
     #[prost(uint64, tag = "3")]
     pub side: u64,
 }

@@ -139,7 +139,8 @@ codes! {
     /// more CPU.
     Overloaded = "overloaded", 8, 429, Later;
     /// The partition has no leader that a quorum follows, or an in-memory partition has fewer in-sync replicas than
-    /// `min-in-sync`. Nothing was applied.
+    /// `min-in-sync`. A request also fails with this code if its partition group has just been created again with
+    /// another number of partitions. Nothing was applied.
     ///
     /// **What to do:** wait for the election, which takes under a second. If it persists, a majority of the partition's
     /// members is down or unreachable, and `coterie status` says which. Reads with `consistency=stale` still succeed

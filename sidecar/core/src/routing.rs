@@ -4,8 +4,9 @@
 //! follows from the primitive's kind and name alone. That mapping must never change, because it locates stored data.
 
 use crate::code::{ErrorCode, Rejection};
+use crate::command::{Command, LockOp, Query};
 use crate::hash::fnv1a_64;
-use crate::ids::{PartitionGroupName, Primitive};
+use crate::ids::{PartitionGroupName, PartitionId, Primitive};
 use crate::registry::{ClusterRegistry, PartitionGroupRecord};
 pub use crate::serving::FileDefault;
 use crate::serving::{Requester, Source, serving_group};
@@ -26,6 +27,68 @@ pub fn partition_of(kind: &str, name: &str, partitions: u32) -> u32 {
 /// Returns the index of the partition that holds a primitive of this partition set.
 pub fn index_of(group: &PartitionGroupRecord, set: u32, primitive: &Primitive) -> u32 {
     group.partitions_per_set() * set + partition_of(primitive.kind.label(), &primitive.name, group.partitions_per_set())
+}
+
+/// Checks that a request's primitives belong in the partition that it was sent to. A sidecar may have located them before
+/// their partition group was deleted, and created again with another number of partitions.
+///
+/// # Errors
+/// [`partitions_changed`] if a primitive belongs in another partition.
+pub fn check_partition(
+    registry: &ClusterRegistry,
+    partition: &PartitionId,
+    mut primitives: impl Iterator<Item = Primitive>,
+) -> Result<(), Rejection> {
+    // A group of generation 0 has no predecessor, so its requests need not be decoded or hashed.
+    let Some(group) = registry.partition_groups.get(&partition.group).filter(|group| group.generation > 0) else {
+        return Ok(());
+    };
+
+    let set = partition.index.saturating_sub(1) / group.partitions_per_set();
+    if primitives.all(|primitive| index_of(group, set, &primitive) == partition.index) {
+        return Ok(());
+    }
+    Err(partitions_changed(&partition.group))
+}
+
+/// Returns the rejection of a request that was located before its partition group changed its number of partitions.
+pub fn partitions_changed(group: &PartitionGroupName) -> Rejection {
+    let message =
+        format!("partition group {group} was created again with another number of partitions; nothing was applied");
+    Rejection::new(ErrorCode::NoQuorum, message)
+}
+
+/// Returns the primitive whose name decides a command's partition, if there is one.
+#[allow(clippy::wildcard_enum_match_arm, reason = "the other commands address a partition")]
+pub fn primitive_of_command(command: &Command) -> Option<Primitive> {
+    match command {
+        Command::Map { name, .. } | Command::FencedMap { name, .. } => Some(name.into()),
+        // This goes to every partition, under the name of the partition group.
+        Command::Lock { op: LockOp::ReserveAll, .. } => None,
+        Command::Lock { name, .. } => Some(name.into()),
+        Command::Group { name, .. } => Some(name.into()),
+        Command::Queue { id: queue, .. } | Command::Schedule { queue, .. } => Some((&queue.group).into()),
+        _ => None,
+    }
+}
+
+/// Like [`primitive_of_command`], for a query.
+#[allow(clippy::wildcard_enum_match_arm, reason = "the other queries address a partition")]
+pub fn primitive_of_query(query: &Query) -> Option<Primitive> {
+    match query {
+        Query::Entry { map, .. } | Query::Entries { map, .. } => Some(map.into()),
+        Query::Lock(lock) => Some(lock.into()),
+        Query::Group(group) | Query::Terms(group) | Query::Member { group, .. } | Query::Shards { group, .. } => {
+            Some(group.into())
+        }
+        Query::Queue(queue)
+        | Query::Task { queue, .. }
+        | Query::DeadLetters { queue, .. }
+        | Query::HeldTasks { queue, .. }
+        | Query::WaitingTasks { queue, .. }
+        | Query::Schedules { queue, .. } => Some((&queue.group).into()),
+        _ => None,
+    }
 }
 
 fn mix(mut hash: u64) -> u64 {

@@ -11,6 +11,7 @@ mod client_sidecars;
 mod common;
 mod leader_balance;
 mod orphaned_locks;
+mod re_creation;
 mod removed_files;
 mod slow_disk;
 mod slow_upload;

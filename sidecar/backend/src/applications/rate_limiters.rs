@@ -201,6 +201,7 @@ impl RateLimiters {
             waited_ms,
             wait_ms: *wait_ms,
             fence: command::encode(&options.fence).into(),
+            side: self.0.peers.fork().wire_id(),
         };
         let _listening = self.0.peers.listen_to(member);
         let response = self.0.peers.client(member)?.take_permits(request).await;
@@ -225,6 +226,7 @@ impl RateLimiters {
         if !local.is_leading() {
             return Err(not_leader(&local));
         }
+        self.0.router.check_partition(&address.partition, std::iter::once((&address.map).into()))?;
         let _capacity = self.0.capacity.reserve(&address.partition.group)?;
 
         let arrived_ms = i128::from(self.0.env.clock.monotonic_ms()) - i128::from(waited_ms);

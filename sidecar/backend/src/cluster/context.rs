@@ -25,7 +25,7 @@ use crate::base::state::SidecarState;
 use crate::base::versions::Versions;
 use crate::cluster::registry_changes::SentViews;
 use crate::membership::peer_monitor::PeerMonitor;
-use crate::routing::cluster_view::ClusterView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
 use crate::routing::management_client::ManagementClient;
 use crate::routing::router::Router;
 use crate::storage::Storage;
@@ -92,6 +92,14 @@ impl ClusterContext {
     /// Makes the process restart, without what it holds in memory. The caller logs why.
     pub(crate) fn restart(&self, why: &str) {
         self.0.failed.send_replace(Some(ExitReason::Restart(why.to_owned())));
+    }
+
+    /// Stores a newer cluster view. Peers check the cluster's ID from the first request that the view routes.
+    pub(crate) fn update_view(&self, view: RegistryView) {
+        if view.leader_epoch.is_none() {
+            self.peers().fork().follow_cluster(view.cluster_id, self.store().is_some());
+        }
+        self.cluster_view().update(view);
     }
 
     /// Returns the clock, disk, network and randomness.

@@ -84,7 +84,7 @@ pub(super) async fn update_view(
                 let (registry, leader_epoch) = (seen.clone(), founded.map(|(_, leader_epoch)| leader_epoch));
                 let view =
                     RegistryView { registry, revision, cluster_id, machine_version, leader_epoch, is_partial: false };
-                context.cluster_view().update(view);
+                context.update_view(view);
             }
         }
         tokio::select! {

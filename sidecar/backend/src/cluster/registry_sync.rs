@@ -204,14 +204,7 @@ pub(super) async fn apply(
     }
     let machine_version = answer.machine_version;
     let leader_epoch = answer.reign.map(memory_management::epoch_from_wire);
-    context.cluster_view().update(RegistryView {
-        registry,
-        revision,
-        cluster_id,
-        machine_version,
-        leader_epoch,
-        is_partial,
-    });
+    context.update_view(RegistryView { registry, revision, cluster_id, machine_version, leader_epoch, is_partial });
     // The view has dropped the leaders of the partitions that were new to it.
     record_leaders(context, &answer.leading)
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use coterie_core::command::{Command, Envelope, GroupView, Query, QueryResult, RegistryOp, Reply};
 use coterie_core::machine::{Machine, Ownership};
 use coterie_core::placement::zone;
+use coterie_core::routing::{primitive_of_command, primitive_of_query};
 use coterie_core::{
     ErrorCode, EventId, GroupName, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
 };
@@ -181,11 +182,13 @@ impl Router {
         command: &Command,
         stopping: &CancellationToken,
     ) -> Option<Result<Reply, Rejection>> {
+        // No retry helps once the primitive belongs in another partition.
+        let belongs = || self.check_partition(partition, primitive_of_command(command).into_iter()).is_ok();
         let mut backoff = Backoff::default();
         while !stopping.is_cancelled() {
             let deadline = Deadline::for_request(&self.0.env);
             match self.write_as(request, partition, command.clone(), deadline).await {
-                Err(rejection) if is_transient(rejection.code) => backoff.wait(stopping).await,
+                Err(rejection) if is_transient(rejection.code) && belongs() => backoff.wait(stopping).await,
                 answer => return Some(answer.map(|(_, reply)| reply)),
             }
         }
@@ -225,8 +228,10 @@ impl Router {
         let bodies: Vec<Bytes> = requests.iter().map(|request| request.encode().into()).collect();
         let answers = self
             .route_all(partition, deadline, bodies.len(), |member, budget, pending| {
+                let primitives = pending.iter().filter_map(|index| primitive_of_command(&requests[*index].command));
+                self.check_partition(partition, primitives)?;
                 let bodies = pending.iter().map(|index| bodies[*index].clone()).collect();
-                self.try_writes(partition, member, bodies, budget, deadline.span())
+                Ok(self.try_writes(partition, member, bodies, budget, deadline.span()))
             })
             .await;
         audits.into_iter().for_each(|(index, audit)| audit.finish(&answers[index]));
@@ -279,8 +284,9 @@ impl Router {
         deadline: Deadline,
     ) -> Vec<Result<Read, Rejection>> {
         self.route_all(partition, deadline, queries.len(), |member, budget, pending| {
-            let queries = pending.iter().map(|index| queries[*index].clone()).collect();
-            self.try_reads(partition, member, queries, kind, budget, deadline.span())
+            let queries: Vec<_> = pending.iter().map(|index| queries[*index].clone()).collect();
+            self.check_partition(partition, queries.iter().filter_map(primitive_of_query))?;
+            Ok(self.try_reads(partition, member, queries, kind, budget, deadline.span()))
         })
         .await
     }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{GroupView, MapView, PrimitiveView, ShardsView, WatchScope};
-use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejection};
+use coterie_core::{
+    ErrorCode, EventId, MemberName, PartitionId, Primitive, PrimitiveKind, QueueId, Rejection, routing,
+};
 use coterie_replication::{EncodedEvent, Partition, WatchItem};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -96,6 +98,8 @@ pub struct Watch {
     scope: WatchScope,
     /// The generation of the partition that `after` belongs to.
     generation: Option<u64>,
+    /// The partition group's number of partitions when the watch first connected.
+    partitions_per_set: Option<u32>,
     /// The last position that was reported.
     after: Option<EventId>,
     /// Whether the watcher was notified that its view is stale.
@@ -158,6 +162,7 @@ impl Router {
             primitive: primitive.clone(),
             scope,
             generation: self.0.cluster_view.generation(partition),
+            partitions_per_set: None,
             after,
             is_stale: false,
             gap: GapReport::Nothing,
@@ -202,7 +207,8 @@ impl Watch {
         self.router.0.cluster_view.lineage(&self.partition, self.generation.unwrap_or_default())
     }
 
-    /// Returns the next update, or `None` once the group does not exist or the watch is denied. Cancel-safe.
+    /// Returns the next update, or `None` once the group does not exist, the primitive belongs in another partition, or
+    /// the watch is denied. Cancel-safe.
     pub async fn next(&mut self) -> Option<WatchUpdate> {
         loop {
             if self.gap == GapReport::Lineage {
@@ -336,8 +342,27 @@ impl Watch {
         }
     }
 
+    /// Checks that the primitive still belongs in the watched partition. A watcher that resumes locates it again.
+    fn check_partition(&mut self) -> Result<(), Rejection> {
+        let Ok(view) = self.router.0.cluster_view.view() else { return Ok(()) };
+        let Some(group) = view.registry.partition_groups.get(&self.partition.group) else { return Ok(()) };
+        if *self.partitions_per_set.get_or_insert(group.partitions_per_set()) != group.partitions_per_set() {
+            return Err(routing::partitions_changed(&group.name));
+        }
+
+        // A queue lives in the partition of its group.
+        let queue = QueueId::parse(&self.primitive.name).filter(|_| self.primitive.kind == PrimitiveKind::Queue);
+        let located = queue.map_or_else(|| self.primitive.clone(), |queue| (&queue.group).into());
+        routing::check_partition(&view.registry, &self.partition, std::iter::once(located))
+    }
+
     fn connect(&mut self) -> Result<WatchSource, SourceEnd> {
         self.connected_at = Instant::now();
+        if let Err(rejection) = self.check_partition() {
+            self.gap = GapReport::Nothing;
+            return Err(SourceEnd::GroupUnknown(rejection));
+        }
+
         let present = self.router.0.cluster_view.generation(&self.partition);
         let local = self.router.0.partitions.get(&self.partition);
         // Skip a replica of an old generation, which is about to be removed.
@@ -361,7 +386,7 @@ impl Watch {
             scope,
             partition: self.partition.clone(),
             generation: self.generation,
-            epoch_id: router.peers.fork().epoch_id(),
+            fork_id: router.peers.fork().wire_id(),
         };
         router.remote_watches.subscribe(subject, after).map(WatchSource::Remote).ok_or(SourceEnd::Disconnected)
     }

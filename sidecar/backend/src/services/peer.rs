@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command;
+use coterie_core::command::{self, Envelope};
 use coterie_core::rights::Action;
+use coterie_core::routing::primitive_of_command;
 use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, NodeId, PartitionGroupName, PartitionId, Rejection};
 use coterie_env::Listener;
 use coterie_env::spawn::BoxFuture;
@@ -227,6 +228,8 @@ impl Service {
     ) -> Result<Vec<CommandResult>, ProposeError> {
         let (id, local) = self.local(request.partition.clone())?;
         let timeout = Duration::from_millis(request.timeout_ms);
+        let envelopes = request.bodies.iter().filter_map(|body| command::decode::<Envelope>("command", body).ok());
+        self.context.router().check_partition(&id, envelopes.filter_map(|it| primitive_of_command(&it.command)))?;
 
         let check = ProposalCheck { caller: by, rights: self.rights(by).in_group(&id.group), local: &local };
         let refused = check.take_refused(&mut request.bodies, timeout).await?;
@@ -242,8 +245,22 @@ impl Service {
     }
 
     async fn take_permits_here(&self, by: Caller, request: peer::TakePermitsRequest) -> Result<bool, ProposeError> {
-        let peer::TakePermitsRequest { partition, map, key, permits, limit, period_ms, waited_ms, fence, wait_ms } =
-            request;
+        let peer::TakePermitsRequest {
+            partition,
+            map,
+            key,
+            permits,
+            limit,
+            period_ms,
+            waited_ms,
+            fence,
+            wait_ms,
+            side,
+        } = request;
+        if !self.fork().accepts(side) {
+            return Err(ProposeError::NotLeader(None));
+        }
+
         let (partition, _) = self.local(partition)?;
         let address = LimiterAddress { partition, map: map.as_str().into(), key: key.into() };
         let fence = command::decode("fence", &fence).map_err(|error| invalid("fence", error))?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -140,7 +140,7 @@ impl Peers {
         self.0.sender
     }
 
-    /// Returns this process's fork of an in-memory management group.
+    /// Returns the management group that this process follows.
     pub fn fork(&self) -> &Fork {
         &self.0.fork
     }
@@ -148,11 +148,6 @@ impl Peers {
     /// Returns the spread of this cluster's client sidecars.
     pub(crate) fn spread(&self) -> &Spread {
         &self.0.spread
-    }
-
-    /// Switches to the fork of this leader epoch. Traffic of other forks is dropped from then on.
-    pub fn set_fork(&self, fork: u64) {
-        self.0.fork.0.store(fork, Ordering::Release);
     }
 
     /// Sets a member's address. An empty address removes the member.
@@ -466,7 +461,7 @@ impl Transport for Peers {
         let route = self.route(&to.member).ok_or_else(|| unreachable(&to.member, no_address(&to.member)))?;
         let (messages, queued) = mpsc::channel(limits::SNAPSHOT_QUEUE_MAX);
         let first = peer::SnapshotMessage {
-            opening: Some(peer::Opening { side: self.0.fork.epoch_id(), ..self.0.sender.opening() }),
+            opening: Some(peer::Opening { side: self.0.fork.wire_id(), ..self.0.sender.opening() }),
             partition: Some(to_wire(partition)),
             to_node: to.node.0,
             payload: Bytes::new(),

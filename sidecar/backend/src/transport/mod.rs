@@ -12,7 +12,7 @@
 //! | [`connection`] | accepts connections and identifies their callers |
 //! | `turns`, `spread` | a member serves a burst of client sidecars in turns; they spread their reconnects |
 //! | [`tls`], `issued` | certificates and their roles; certificates from the operator |
-//! | [`fork`] | separates the forks of an in-memory management group |
+//! | [`fork`] | separates the forks of a management group |
 
 mod address;
 pub mod client;

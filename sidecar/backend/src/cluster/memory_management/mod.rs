@@ -233,7 +233,7 @@ async fn open(
         context.close_replica(&id, partition).await;
     }
     // Switch forks before anything acts on the new replica's state.
-    context.peers().set_fork(fork.epoch.id);
+    context.peers().fork().follow_epoch(fork.epoch.id);
     let first = Configuration { epoch: fork.epoch.number, ..Configuration::initial(fork.epoch.id, leader, [leader]) };
     let registry = Arc::new(LocalRegistry { recorded: Mutex::new(first), leads: fork.leads });
     let options = replicas::in_memory(context, &id, fork.epoch.id, registry.clone());
@@ -256,7 +256,7 @@ pub(crate) fn accepts_fork(
 ) -> bool {
     let (own, epoch) = (context.peers().fork().epoch_id(), epoch.copied().unwrap_or_default());
     if own == 0 || own == epoch.id || own == epoch.after {
-        context.peers().set_fork(epoch.id);
+        context.peers().fork().follow_epoch(epoch.id);
         *other_fork_since_ms = None;
         return true;
     }

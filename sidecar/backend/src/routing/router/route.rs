@@ -94,7 +94,7 @@ impl AttemptHistory {
 
 impl Router {
     /// Sends requests to the partition's leader until each has a result or the deadline passes. `try_at` gets the
-    /// indexes of the pending requests and returns a result for each.
+    /// indexes of the pending requests and returns an attempt with a result for each, or rejects them all.
     pub(super) async fn route_all<T, F, R>(
         &self,
         partition: &PartitionId,
@@ -103,7 +103,7 @@ impl Router {
         try_at: F,
     ) -> Vec<Result<T, Rejection>>
     where
-        F: Fn(MemberName, Duration, Vec<usize>) -> R,
+        F: Fn(MemberName, Duration, Vec<usize>) -> Result<R, Rejection>,
         R: Future<Output = Vec<AttemptResult<T>>>,
     {
         let mut answers: Vec<Option<Result<T, Rejection>>> = (0..count).map(|_| None).collect();
@@ -127,7 +127,10 @@ impl Router {
                 true => Duration::from_millis(limits::ATTEMPT_MS_MAX),
                 false => remaining + deadline.grace(),
             };
-            let results = try_at(member, budget, pending.iter().map(|(index, _)| *index).collect()).await;
+            let results = match try_at(member, budget, pending.iter().map(|(index, _)| *index).collect()) {
+                Ok(attempt) => attempt.await,
+                Err(rejection) => all(pending.len(), || AttemptResult::Rejected(rejection.clone())),
+            };
             let mut again = Vec::new();
             for ((index, mut history), result) in pending.into_iter().zip(results) {
                 match history.decide(result) {
@@ -181,12 +184,12 @@ impl Router {
         let was_long = &AtomicBool::new(false);
         let attempt = |member: MemberName, _, _| {
             let (waiting, started) = (wait_at(member.clone()), tokio::time::Instant::now());
-            async move {
+            Ok(async move {
                 let waited = self.unless_deposed(partition, &member, waiting).await;
                 was_long.fetch_or(started.elapsed() >= patience / 2, Ordering::Relaxed);
                 let waited = waited.unwrap_or_else(|leader| Err(ProposeError::NotLeader(Some(leader))));
                 vec![waited.map_or_else(|error| as_read_result(proposed(error)), AttemptResult::Done)]
-            }
+            })
         };
 
         let deadline = || Deadline::after_ms(&self.0.env, u64::try_from(patience.as_millis()).unwrap_or(u64::MAX));

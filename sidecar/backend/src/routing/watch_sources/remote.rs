@@ -34,7 +34,7 @@ pub(crate) struct WatchSubject {
     pub(crate) scope: WatchScope,
     pub(crate) partition: PartitionId,
     pub(crate) generation: Option<u64>,
-    pub(crate) epoch_id: u64,
+    pub(crate) fork_id: u64,
 }
 
 /// This sidecar's watches at other members. Cheap to clone.
@@ -208,7 +208,7 @@ impl UpstreamReader {
     }
 
     async fn open(&self) -> Result<Streaming<peer::WatchFrame>, SourceEnd> {
-        let WatchSubject { primitive, scope, partition, generation, epoch_id } = &*self.subject;
+        let WatchSubject { primitive, scope, partition, generation, fork_id } = &*self.subject;
         let mut after = self.request.after;
         if let Some(after) = after.as_mut().filter(|_| is_on(Mutant::SkipOnReconnect)) {
             after.revision.0 += 2;
@@ -218,7 +218,7 @@ impl UpstreamReader {
             partition: Some(to_wire(partition)),
             key: primitive.to_string(),
             after: after.map(|after| command::encode(&after).into()).unwrap_or_default(),
-            side: *epoch_id,
+            side: *fork_id,
             watcher: self.watches.0.own.0.clone(),
             prefix: scope.prefix().to_owned(),
             own_members: matches!(scope, WatchScope::Sidecar(_)),

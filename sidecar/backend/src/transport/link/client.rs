@@ -284,7 +284,7 @@ impl Link {
         loop {
             match inbound.message().await {
                 Ok(Some(frames)) if !self.0.fork.accepts(frames.side) => {
-                    return "the peer belongs to another fork of the in-memory management group".to_owned();
+                    return "the peer belongs to another fork of the management group".to_owned();
                 }
                 Ok(Some(frames)) => self.0.deliver(frames.frames),
                 Ok(None) => return "the peer has ended the link".to_owned(),
@@ -377,7 +377,7 @@ impl Stream for Outbound {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Frames>> {
         if let Some(opening) = self.opening.take() {
-            let side = self.shared.fork.epoch_id();
+            let side = self.shared.fork.wire_id();
             return Poll::Ready(Some(Frames { opening: Some(opening), frames: Vec::new(), side }));
         }
         loop {
@@ -395,7 +395,7 @@ impl Stream for Outbound {
             });
             drop(pending);
             if !frames.is_empty() {
-                return Poll::Ready(Some(Frames { opening: None, frames, side: self.shared.fork.epoch_id() }));
+                return Poll::Ready(Some(Frames { opening: None, frames, side: self.shared.fork.wire_id() }));
             }
         }
     }

@@ -51,7 +51,7 @@ pub(crate) trait LinkHandler: Clone + Send + Sync + 'static {
     /// Returns whether the link's other end is a member that passed the identity check.
     fn is_admitted(&self, opening: &Opening) -> bool;
 
-    /// Returns this process's fork of an in-memory management group.
+    /// Returns the management group that this process follows.
     fn fork(&self) -> Fork;
 
     /// Runs a task.
@@ -78,7 +78,7 @@ impl Stream for Responses {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let taken = self.queue.poll_take(self.reader, context, limits::LINK_BATCH_MAX, limits::LINK_BATCH_BYTES_MAX);
-        taken.map(|frames| frames.map(|frames| Ok(Frames { opening: None, frames, side: self.fork.epoch_id() })))
+        taken.map(|frames| frames.map(|frames| Ok(Frames { opening: None, frames, side: self.fork.wire_id() })))
     }
 }
 
