@@ -44,7 +44,7 @@ impl Network for OneWayNetwork {
     }
 }
 
-async fn ready_member() -> Sidecar {
+pub(crate) async fn ready_member() -> Sidecar {
     let member = Sidecar::start().await;
     until(|| member.node.ready().is_ok()).await;
     member

@@ -19,6 +19,7 @@ use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 
 use crate::broken_link::until;
+use crate::client_sidecars::ready_member;
 use crate::common::{Sidecar, begin_client, groups_at};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -47,12 +48,6 @@ impl Network for OneMemberNetwork {
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         coterie_env::real().network.listen(address).await
     }
-}
-
-async fn ready_member() -> Sidecar {
-    let member = Sidecar::start().await;
-    until(|| member.node.ready().is_ok()).await;
-    member
 }
 
 fn address(member: &Sidecar) -> String {
