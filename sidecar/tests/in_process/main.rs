@@ -9,6 +9,7 @@ mod broken_link;
 mod client_sidecars;
 #[path = "../common/mod.rs"]
 mod common;
+mod departed_members;
 mod leader_balance;
 mod orphaned_locks;
 mod re_creation;

@@ -367,8 +367,7 @@ impl Presences {
     /// it does not lead.
     pub fn session_state(&self, address: &GroupAddress, member: MemberId, leads: bool) -> Option<SessionState> {
         let membership = self.find(address, member)?;
-        let matches = !membership.has_ended() && (!leads || membership.leads());
-        matches.then(|| membership.session_state())
+        (!leads || membership.leads()).then(|| membership.session_state())
     }
 
     /// Subscribes to the end of a local membership.
@@ -386,12 +385,15 @@ impl Presences {
         })
     }
 
+    /// Skips a membership that has ended. Its task removes it from the table, possibly after the reply to its leave.
     fn find(&self, address: &GroupAddress, member: MemberId) -> Option<Arc<Membership>> {
-        self.table().memberships.get(address).and_then(|members| members.get(&member)).cloned()
+        self.table().memberships.get(address)?.get(&member).filter(|membership| !membership.has_ended()).cloned()
     }
 
     fn members(&self, address: &GroupAddress) -> Vec<Arc<Membership>> {
-        self.table().memberships.get(address).map(|members| members.values().cloned().collect()).unwrap_or_default()
+        let table = self.table();
+        let members = table.memberships.get(address).into_iter().flat_map(BTreeMap::values);
+        members.filter(|membership| !membership.has_ended()).cloned().collect()
     }
 
     fn all_memberships(&self) -> Vec<Arc<Membership>> {
