@@ -30,7 +30,7 @@ pub fn index_of(group: &PartitionGroupRecord, set: u32, primitive: &Primitive) -
 }
 
 /// Checks that a request's primitives belong in the partition that it was sent to. A sidecar may have located them before
-/// their partition group was deleted, and created again with another number of partitions.
+/// their cluster or partition group was created again with another number of partitions.
 ///
 /// # Errors
 /// [`partitions_changed`] if a primitive belongs in another partition.
@@ -39,8 +39,9 @@ pub fn check_partition(
     partition: &PartitionId,
     mut primitives: impl Iterator<Item = Primitive>,
 ) -> Result<(), Rejection> {
-    // A group of generation 0 has no predecessor, so its requests need not be decoded or hashed.
-    let Some(group) = registry.partition_groups.get(&partition.group).filter(|group| group.generation > 0) else {
+    // Every name belongs in an only partition, so its requests need not be decoded or hashed.
+    let Some(group) = registry.partition_groups.get(&partition.group).filter(|group| group.partitions_per_set() > 1)
+    else {
         return Ok(());
     };
 

@@ -182,6 +182,14 @@ async fn a_request_for_a_former_number_of_partitions_is_rejected() {
     tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
 }
 
+/// A client sidecar of an earlier release sends such requests to a re-created cluster, whose partition groups are all new.
+#[tokio::test]
+async fn a_partition_group_without_a_predecessor_rejects_a_name_of_another_partition() {
+    let member = ready_member().await;
+    let wrong = partition(partition_of("map", MAP, 3) % 3 + 1);
+    assert_eq!(write(&member.node, &wrong, put(), 20_000).await, Err(partitions_changed(&wrong.group)));
+}
+
 #[tokio::test]
 async fn a_re_created_partition_group_can_be_reserved_for_deletion() {
     let member = ready_member().await;
