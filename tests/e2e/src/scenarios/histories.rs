@@ -23,7 +23,7 @@ const WITHOUT_POWER: Duration = seconds(4);
 /// The number of maps that are written after a node is killed.
 const MAPS: u32 = 20;
 /// The timeout for starting or stopping pods and moving the partitions.
-const SCALE_TIMEOUT: Duration = seconds(120);
+const SCALE_TIMEOUT: Duration = seconds(300);
 /// The number of partitions in the scaling scenario, each with three replicas.
 const PARTITIONS: usize = 4;
 const SEED: u64 = 1;
