@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::environment::repository;
 use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
 use crate::kube::{Kubectl, Pod};
-use crate::logs::ApplicationLogs;
+use crate::logs::PodLogs;
 use crate::manifests::CONTAINER;
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -205,13 +205,13 @@ fn while_repeating<T>(
 struct Replicas<'a> {
     context: &'a Context<'a>,
     api: Api,
-    logs: ApplicationLogs<'a>,
+    logs: PodLogs<'a>,
     history: History,
 }
 
 impl<'a> Replicas<'a> {
     fn observe(context: &'a Context<'a>) -> Result<Self> {
-        let logs = ApplicationLogs::new(&context.kube, APPLICATION);
+        let logs = PodLogs::of_application(&context.kube, APPLICATION);
         Ok(Self { context, api: Api::open(&context.kube, "demo-0")?, logs, history: History::default() })
     }
 

@@ -194,7 +194,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         140,
         Needs::Nodes,
         rollouts::image_rolled_out_under_load,
-        "a new image is rolled out to three and to five members: only a leader that goes first moves twice, and the clients' histories are valid",
+        "a new image is rolled out to three and to five members: only a leader that goes first or is slow moves twice, and the clients' histories are valid",
     ),
     scenario(
         "operator_killed_in_rollouts",

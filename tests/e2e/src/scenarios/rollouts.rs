@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::histories::{check_histories, with_clients};
@@ -11,11 +12,14 @@ use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, Fixture};
 use crate::kube::Pod;
+use crate::logs::PodLogs;
 use crate::manifests::{CLUSTER, PARTITION_GROUP, partition_group};
 use crate::poll::{self, seconds};
 
 /// The timeout for replacing all pods.
 const ROLLOUT_TIMEOUT: Duration = seconds(300);
+/// The timeout for the sidecars' log lines to arrive.
+const LOG_TIMEOUT: Duration = seconds(30);
 /// How long certificates rotate. Each is valid for two minutes.
 const ROTATING: Duration = seconds(600);
 /// The number of times that the operator is killed.
@@ -29,17 +33,15 @@ pub(super) fn image_rolled_out_under_load(context: &Context<'_>) -> Result<()> {
             scale(context, fixture, count)?;
             let what = format!("another image over {count} members");
             clients.history().note("all", &what);
-            let Rollout { duration, moves, led_by_first } =
-                roll_out(context, fixture, &json!({"sidecar": {"image": image}}))?;
-            context.measured(format!("{what}: {:.0} s, leaders moved {moves:?} times", duration.as_secs_f64()));
-
-            // Pods whose applications lead go later, so a partition's leader may go first. The management leader never does.
-            let allowed = |partition: &str| 1 + u64::from(partition != "system/1" && led_by_first.contains(partition));
-            let is_least = moves.iter().all(|(partition, moves)| *moves <= allowed(partition));
-            ensure!(
-                is_least,
-                "leaders moved more often than needed: {moves:?}; their leader went first: {led_by_first:?}"
-            );
+            let mut slow_members = SlowMembers::follow(context)?;
+            let rollout = roll_out(context, fixture, &json!({"sidecar": {"image": image}}))?;
+            poll::until("the logs to explain every move", LOG_TIMEOUT, || rollout.check_moves(slow_members.read()?))?;
+            context.measured(format!(
+                "{what}: {:.0} s, leaders moved {:?} times; slow members: {:?}",
+                rollout.duration.as_secs_f64(),
+                rollout.moves,
+                slow_members.names
+            ));
             runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after {what}"))?;
         }
         check_histories(context, runtime, clients)
@@ -130,6 +132,55 @@ struct Rollout {
     moves: BTreeMap<String, u64>,
     /// The partitions whose leader was the first of their replicas to be replaced. They had no up-to-date pod to move to.
     led_by_first: BTreeSet<String>,
+}
+
+impl Rollout {
+    /// Fails if a partition's leader changed more often than the rollout and the slow members explain.
+    fn check_moves(&self, slow_members: &BTreeSet<String>) -> Result<()> {
+        let Self { moves, led_by_first, .. } = self;
+        // A slow leader transfers its leadership or loses an election, and its successor's pod may be replaced later.
+        let for_slowness = 2 * u64::try_from(slow_members.len())?;
+        // Pods whose applications lead go later, so a partition's leader may go first. The management leader never does.
+        let went_first = |partition: &str| partition != "system/1" && led_by_first.contains(partition);
+        ensure!(
+            moves.iter().all(|(partition, moves)| *moves <= 1 + u64::from(went_first(partition)) + for_slowness),
+            "leaders moved more often than needed: {moves:?}; their leader went first: {led_by_first:?}; \
+             slow members: {slow_members:?}"
+        );
+        Ok(())
+    }
+}
+
+/// Collects the members that the sidecars report as slow, which happens on a busy machine.
+struct SlowMembers<'a> {
+    logs: PodLogs<'a>,
+    since: Timestamp,
+    names: BTreeSet<String>,
+}
+
+impl<'a> SlowMembers<'a> {
+    /// Follows the current pods, before a rollout deletes their logs. Earlier reports are ignored.
+    fn follow(context: &'a Context<'_>) -> Result<Self> {
+        let logs = PodLogs::of_sidecars(&context.kube);
+        let mut members = Self { logs, since: Timestamp::now(), names: BTreeSet::new() };
+        members.read()?;
+        Ok(members)
+    }
+
+    /// Returns the names that have been reported so far.
+    fn read(&mut self) -> Result<&BTreeSet<String>> {
+        for (_, line) in self.logs.read()? {
+            if !line.contains(r#""message":"member is slow""#) {
+                continue;
+            }
+            let entry: Value = serde_json::from_str(&line)?;
+            let at: Timestamp = entry["timestamp"].as_str().context("the line has no timestamp")?.parse()?;
+            if at >= self.since {
+                self.names.insert(entry["fields"]["member"].as_str().context("the line has no member")?.to_owned());
+            }
+        }
+        Ok(&self.names)
+    }
 }
 
 /// Changes the spec, and waits until all pods are replaced.

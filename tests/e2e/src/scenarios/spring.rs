@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::environment::repository;
 use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
 use crate::kube::{Kubectl, Pod};
-use crate::logs::ApplicationLogs;
+use crate::logs::PodLogs;
 use crate::poll::{self, seconds};
 use crate::process;
 
@@ -119,13 +119,13 @@ fn overlap(spans: &[JobSpan]) -> Option<(JobSpan, JobSpan)> {
 
 /// The method's spans in the logs of all pods.
 struct JobLogs<'a> {
-    logs: ApplicationLogs<'a>,
+    logs: PodLogs<'a>,
     spans: BTreeMap<(String, u64), JobSpan>,
 }
 
 impl<'a> JobLogs<'a> {
     fn new(kube: &'a Kubectl) -> Self {
-        Self { logs: ApplicationLogs::new(kube, APPLICATION), spans: BTreeMap::new() }
+        Self { logs: PodLogs::of_application(kube, APPLICATION), spans: BTreeMap::new() }
     }
 
     fn wait_term_above(&mut self, term: u64) -> Result<JobSpan> {
