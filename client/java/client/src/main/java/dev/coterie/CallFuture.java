@@ -8,7 +8,7 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** The future that the application gets. Ending it early, as {@code cancel} and {@code orTimeout} do, ends the call. */
-sealed class CallFuture<T> extends CompletableFuture<T> permits GrantFuture {
+sealed class CallFuture<T> extends GrantCarrier<T> permits GrantFuture {
   final IoLoop loop;
   private final Scope scope;
   private final Tracer.Span span;
@@ -20,6 +20,11 @@ sealed class CallFuture<T> extends CompletableFuture<T> permits GrantFuture {
     this.span = span;
     this.undo = undo;
     scope = new Scope(span == null ? "" : span.traceparent());
+  }
+
+  @Override
+  GrantFuture<?> carriedGrant() {
+    return null;
   }
 
   <R> CompletableFuture<T> start(Function<Scope, CompletableFuture<R>> steps, Function<R, T> convert) {

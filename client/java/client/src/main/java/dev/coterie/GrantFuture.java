@@ -1,16 +1,10 @@
 package dev.coterie;
 
 import java.util.Optional;
-import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.function.BiConsumer;
-import java.util.function.BiFunction;
 import java.util.function.Consumer;
 import java.util.function.Function;
 
@@ -19,7 +13,7 @@ import java.util.function.Function;
  *
  * <pre>
  * waiting ──── granted ───────────────────────────────────────────────────────────▶ completed
- *    └── nobody waits ───── granted ──▶ parked ── a reader or a dependent stage ──▶ completed
+ *    └── nobody waits ───── granted ──▶ parked ── a reader or a function ─────────▶ completed
  *                                          └───── one lease ──▶ given back ───────▶ failed
  * </pre>
  *
@@ -32,9 +26,10 @@ final class GrantFuture<T> extends CallFuture<T> {
 
   private final String name;
   private final Object monitor = new Object();
-  private final Queue<GrantStage<?>> stages = new ConcurrentLinkedQueue<>();
   /** Completes with true when the call has its outcome, even if that is parked. */
   private final CompletableFuture<Boolean> answered = new CompletableFuture<>();
+  /** Completes when the future has failed while its grant was parked. */
+  private final CompletableFuture<Void> givenBack = new CompletableFuture<>();
   private boolean hasTimedOut;
   private boolean hasArrived;
   private boolean isAbandoned;
@@ -44,6 +39,11 @@ final class GrantFuture<T> extends CallFuture<T> {
   GrantFuture(IoLoop loop, Tracer.Span span, String name, Consumer<T> undo) {
     super(loop, span, undo);
     this.name = name;
+  }
+
+  @Override
+  GrantFuture<T> carriedGrant() {
+    return this;
   }
 
   @Override
@@ -60,7 +60,7 @@ final class GrantFuture<T> extends CallFuture<T> {
       hasArrived = true;
       isLease = unwrap(grant) instanceof Lease;
       isRefused = isAbandoned;
-      isUnattended = !isRefused && needsReader(grant) && !GrantStage.isAwaited(this, stages);
+      isUnattended = !isRefused && needsReader(grant) && !GrantStage.isAwaited(this);
       parked = isUnattended ? grant : null;
     }
 
@@ -96,9 +96,13 @@ final class GrantFuture<T> extends CallFuture<T> {
     return parked != null;
   }
 
+  void whenGivenBack(Runnable action) {
+    givenBack.thenRun(action);
+  }
+
   private void awaitReader(Deadline end) {
     loop.delay(new Scope(), TICK_MS).whenComplete((ignored, closed) -> {
-      if (closed != null || super.isDone() || GrantStage.isAwaited(this, stages)) {
+      if (closed != null || super.isDone() || GrantStage.isAwaited(this)) {
         loop.dispatch(this::collect);
       } else if (end.isPast()) {
         loop.dispatch(this::expire);
@@ -124,6 +128,9 @@ final class GrantFuture<T> extends CallFuture<T> {
     if (grant != null) {
       super.deliver(grant);
       parked = null;
+      if (isCompletedExceptionally()) {
+        givenBack.complete(null);
+      }
     }
   }
 
@@ -210,17 +217,16 @@ final class GrantFuture<T> extends CallFuture<T> {
     });
   }
 
-  /** Each dependent stage begins with this call. */
   @Override
   public <U> CompletableFuture<U> newIncompleteFuture() {
-    collect();
-    return newStage(stages);
+    return newStage(this, this);
   }
 
-  <U> GrantStage<U> newStage(Queue<GrantStage<?>> siblings) {
-    var stage = new GrantStage<U>(this);
-    if (!super.isDone()) {
-      siblings.add(stage);
+  /** After a failure, a stage may still get the grant of a fallback. */
+  <U> GrantStage<U> newStage(GrantCarrier<?> parent, GrantCarrier<?> source) {
+    var stage = new GrantStage<U>(source);
+    if (parent.isOpen() && (isOpen() || isCompletedExceptionally())) {
+      parent.stages.add(stage);
     }
     return stage;
   }
@@ -231,135 +237,5 @@ final class GrantFuture<T> extends CallFuture<T> {
       isAbandoned |= !hasArrived || parked != null;
       return isAbandoned;
     }
-  }
-
-  @Override
-  public CompletableFuture<T> exceptionally(Function<Throwable, ? extends T> action) {
-    return GrantStage.asRelay(super.exceptionally(action));
-  }
-
-  @Override
-  public CompletableFuture<T> exceptionallyAsync(Function<Throwable, ? extends T> action) {
-    return GrantStage.asRelay(super.exceptionallyAsync(action));
-  }
-
-  @Override
-  public CompletableFuture<T> exceptionallyAsync(Function<Throwable, ? extends T> action, Executor executor) {
-    return GrantStage.asRelay(super.exceptionallyAsync(action, executor));
-  }
-
-  @Override
-  public <U, V> CompletableFuture<V> thenCombine(
-      CompletionStage<? extends U> other, BiFunction<? super T, ? super U, ? extends V> action) {
-    return GrantStage.failWith(other, super.thenCombine(other, action));
-  }
-
-  @Override
-  public <U, V> CompletableFuture<V> thenCombineAsync(
-      CompletionStage<? extends U> other, BiFunction<? super T, ? super U, ? extends V> action) {
-    return GrantStage.failWith(other, super.thenCombineAsync(other, action));
-  }
-
-  @Override
-  public <U, V> CompletableFuture<V> thenCombineAsync(
-      CompletionStage<? extends U> other, BiFunction<? super T, ? super U, ? extends V> action, Executor executor) {
-    return GrantStage.failWith(other, super.thenCombineAsync(other, action, executor));
-  }
-
-  @Override
-  public <U> CompletableFuture<Void> thenAcceptBoth(
-      CompletionStage<? extends U> other, BiConsumer<? super T, ? super U> action) {
-    return GrantStage.failWith(other, super.thenAcceptBoth(other, action));
-  }
-
-  @Override
-  public <U> CompletableFuture<Void> thenAcceptBothAsync(
-      CompletionStage<? extends U> other, BiConsumer<? super T, ? super U> action) {
-    return GrantStage.failWith(other, super.thenAcceptBothAsync(other, action));
-  }
-
-  @Override
-  public <U> CompletableFuture<Void> thenAcceptBothAsync(
-      CompletionStage<? extends U> other, BiConsumer<? super T, ? super U> action, Executor executor) {
-    return GrantStage.failWith(other, super.thenAcceptBothAsync(other, action, executor));
-  }
-
-  // The JDK skips the function of a stage that has ended, and then nobody would release the grant. So the application
-  // gets a copy of each stage whose function takes the grant, and can end only the copy.
-
-  @Override
-  public <U> CompletableFuture<U> thenApply(Function<? super T, ? extends U> action) {
-    return super.<U>thenApply(action).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> thenApplyAsync(Function<? super T, ? extends U> action) {
-    return super.<U>thenApplyAsync(action).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> thenApplyAsync(Function<? super T, ? extends U> action, Executor executor) {
-    return super.<U>thenApplyAsync(action, executor).copy();
-  }
-
-  @Override
-  public CompletableFuture<Void> thenAccept(Consumer<? super T> action) {
-    return super.thenAccept(action).copy();
-  }
-
-  @Override
-  public CompletableFuture<Void> thenAcceptAsync(Consumer<? super T> action) {
-    return super.thenAcceptAsync(action).copy();
-  }
-
-  @Override
-  public CompletableFuture<Void> thenAcceptAsync(Consumer<? super T> action, Executor executor) {
-    return super.thenAcceptAsync(action, executor).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> thenCompose(Function<? super T, ? extends CompletionStage<U>> action) {
-    return super.<U>thenCompose(action).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> thenComposeAsync(Function<? super T, ? extends CompletionStage<U>> action) {
-    return super.<U>thenComposeAsync(action).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> thenComposeAsync(
-      Function<? super T, ? extends CompletionStage<U>> action, Executor executor) {
-    return super.<U>thenComposeAsync(action, executor).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> handle(BiFunction<? super T, Throwable, ? extends U> action) {
-    return super.<U>handle(action).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> handleAsync(BiFunction<? super T, Throwable, ? extends U> action) {
-    return super.<U>handleAsync(action).copy();
-  }
-
-  @Override
-  public <U> CompletableFuture<U> handleAsync(BiFunction<? super T, Throwable, ? extends U> action, Executor executor) {
-    return super.<U>handleAsync(action, executor).copy();
-  }
-
-  @Override
-  public CompletableFuture<T> whenComplete(BiConsumer<? super T, ? super Throwable> action) {
-    return super.whenComplete(action).copy();
-  }
-
-  @Override
-  public CompletableFuture<T> whenCompleteAsync(BiConsumer<? super T, ? super Throwable> action) {
-    return super.whenCompleteAsync(action).copy();
-  }
-
-  @Override
-  public CompletableFuture<T> whenCompleteAsync(BiConsumer<? super T, ? super Throwable> action, Executor executor) {
-    return super.whenCompleteAsync(action, executor).copy();
   }
 }

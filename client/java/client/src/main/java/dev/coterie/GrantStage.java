@@ -1,24 +1,23 @@
 package dev.coterie;
 
-import java.util.Collection;
+import java.util.ArrayDeque;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.BooleanSupplier;
 
 /** A stage that depends on a {@link GrantFuture}, and tells it when the application gives up or asks again. */
-final class GrantStage<T> extends CompletableFuture<T> {
+final class GrantStage<T> extends GrantCarrier<T> {
   /** What a stage does with the grant. Each begins as a receiver, so a grant that races with a change is kept. */
   private enum Role {
     /** Its function, or that of an earlier stage, may take the grant. */
     RECEIVER,
-    /** It completes with the grant, which its function never sees. */
+    /** It completes with the grant, which no function has seen. */
     RELAY,
     /** It has failed with its other input, so its function never runs. */
     SKIPPED,
@@ -26,61 +25,83 @@ final class GrantStage<T> extends CompletableFuture<T> {
     TIMER
   }
 
-  private final GrantFuture<?> grant;
-  private final Queue<GrantStage<?>> stages = new ConcurrentLinkedQueue<>();
+  /** The nearest carrier before this stage. It changes when a relay follows a fallback. */
+  private volatile GrantCarrier<?> source;
   private volatile Role role = Role.RECEIVER;
   private volatile boolean hasReaderLeft;
 
-  GrantStage(GrantFuture<?> grant) {
-    this.grant = grant;
+  GrantStage(GrantCarrier<?> source) {
+    this.source = source;
   }
 
-  /** Returns whether anything depends on a future, apart from those of its stages that the readers have left. */
-  static boolean isAwaited(CompletableFuture<?> future, Collection<GrantStage<?>> stages) {
-    List<GrantStage<?>> dependents = stages.stream().filter(GrantStage::isDependent).toList();
-    return future.getNumberOfDependents() > dependents.size() || dependents.stream().anyMatch(GrantStage::isWanted);
-  }
-
-  /** Marks a stage that passes the grant on, so that a lease needs a reader there as it does on its own future. */
-  static <T> CompletableFuture<T> asRelay(CompletableFuture<T> stage) {
-    ((GrantStage<T>) stage).role = Role.RELAY;
-    return stage;
-  }
-
-  /** Fails a stage as soon as its other input fails. The JDK would take the grant first, and then drop it. */
-  static <T> CompletableFuture<T> failWith(CompletionStage<?> other, CompletableFuture<T> stage) {
-    other.whenComplete((ignored, error) -> {
-      if (error != null) {
-        ((GrantStage<T>) stage).skip(error);
+  /**
+   * Returns whether a grant has a reader, on its future or on any stage after it. This is a loop, because each retry
+   * in a fallback makes the chain longer.
+   */
+  static boolean isAwaited(GrantFuture<?> grant) {
+    Queue<GrantCarrier<?>> unvisited = new ArrayDeque<>(List.of(grant));
+    while (!unvisited.isEmpty()) {
+      GrantCarrier<?> future = unvisited.remove();
+      List<GrantStage<?>> dependents = future.stages.stream().filter(GrantStage::isDependent).toList();
+      boolean hasUnknownDependent = future.getNumberOfDependents() > dependents.size();
+      if (hasUnknownDependent || dependents.stream().anyMatch(stage -> stage.wants(grant))) {
+        return true;
       }
-    });
-    return stage;
+
+      dependents.stream().filter(GrantStage::isOpen).forEach(unvisited::add);
+    }
+    return false;
+  }
+
+  private GrantFuture<?> grant() {
+    GrantCarrier<?> carrier = source;
+    while (carrier instanceof GrantStage<?> relay) {
+      carrier = relay.source;
+    }
+    return carrier.carriedGrant();
+  }
+
+  @Override
+  GrantFuture<?> carriedGrant() {
+    return role == Role.RELAY ? grant() : null;
+  }
+
+  void becomeRelay() {
+    role = Role.RELAY;
+  }
+
+  /**
+   * Makes this relay a stage of its fallback, if that carries a grant which is still to come. The relay's own grant
+   * has failed, so the sources form no cycle.
+   */
+  void follow(CompletionStage<T> fallback) {
+    if (fallback instanceof GrantCarrier<?> carrier
+        && carrier.carriedGrant() instanceof GrantFuture<?> next && next.isOpen()) {
+      source = carrier;
+      carrier.stages.add(this);
+    }
   }
 
   /** The call goes on, because its future may have other readers. */
-  private void skip(Throwable error) {
+  void skip(Throwable error) {
     role = Role.SKIPPED;
     super.completeExceptionally(error instanceof CompletionException ? error : new CompletionException(error));
   }
 
-  /** The JDK counts a skipped stage until the grant's future completes. */
+  /** The JDK counts a skipped stage, or a relay that has ended early, until the future before it completes. */
   private boolean isDependent() {
-    return isOpen() || role == Role.SKIPPED;
-  }
-
-  private boolean isOpen() {
-    return !super.isDone();
+    return isOpen() || role == Role.SKIPPED || role == Role.RELAY;
   }
 
   /**
    * A last stage that nobody has read is there for the effect of its function. A membership is of use even if no
    * function takes it.
    */
-  private boolean isWanted() {
+  private boolean wants(GrantFuture<?> grant) {
     boolean isLastAndUnread = !hasReaderLeft && stages.stream().allMatch(stage -> stage.role == Role.TIMER);
     return switch (role) {
-      case RECEIVER -> isLastAndUnread || isAwaited(this, stages);
-      case RELAY -> (isLastAndUnread && !grant.isLease()) || isAwaited(this, stages);
+      case RECEIVER -> isLastAndUnread;
+      case RELAY -> isLastAndUnread && isOpen() && !grant.isLease();
       case SKIPPED -> !grant.isLease();
       case TIMER -> false;
     };
@@ -93,15 +114,15 @@ final class GrantStage<T> extends CompletableFuture<T> {
     }
 
     if (role == Role.RELAY) {
-      grant.collect();
+      grant().collect();
     } else {
-      grant.collectInBackground();
+      grant().collectInBackground();
     }
   }
 
   @Override
   public <U> CompletableFuture<U> newIncompleteFuture() {
-    return grant.newStage(stages);
+    return grant().newStage(this, role == Role.RELAY ? this : source);
   }
 
   @Override
@@ -117,12 +138,25 @@ final class GrantStage<T> extends CompletableFuture<T> {
 
   @Override
   public T get() throws InterruptedException, ExecutionException {
+    collect();
     try {
       return super.get();
     } catch (InterruptedException left) {
       hasReaderLeft = true;
       throw left;
     }
+  }
+
+  @Override
+  public T join() {
+    collect();
+    return super.join();
+  }
+
+  @Override
+  public T resultNow() {
+    collect();
+    return super.resultNow();
   }
 
   @Override
@@ -153,14 +187,19 @@ final class GrantStage<T> extends CompletableFuture<T> {
     return limitWait(timeout, unit, () -> complete(value));
   }
 
-  /** The limit covers the functions of the stages too. A relay whose grant is parked has nothing left to wait for. */
+  /**
+   * The limit covers the functions of the stages too. A relay whose grant is parked has nothing left to wait for,
+   * unless the grant is given back and a fallback begins.
+   */
   private CompletableFuture<T> limitWait(long timeout, TimeUnit unit, Runnable giveUp) {
     var ended = new CompletableFuture<Boolean>();
-    var timerStage = (GrantStage<T>) whenComplete((value, error) -> ended.complete(true));
+    var timerStage = (GrantStage<T>) whenEnded(() -> ended.complete(true));
     timerStage.role = Role.TIMER;
 
     GrantFuture.limitWait(ended, timeout, unit, () -> {
-      if (role != Role.RELAY || !grant.isParked()) {
+      if (carriedGrant() instanceof GrantFuture<?> grant && grant.isParked()) {
+        grant.whenGivenBack(giveUp);
+      } else {
         giveUp.run();
       }
     });
@@ -184,6 +223,7 @@ final class GrantStage<T> extends CompletableFuture<T> {
 
   /** The stage ends before the call does, so that it keeps its own outcome, such as a timeout. */
   private boolean endEarly(BooleanSupplier end) {
+    GrantFuture<?> grant = grant();
     boolean abandons = isOpen() && grant.abandon();
     boolean hasEnded = end.getAsBoolean();
     if (abandons) {

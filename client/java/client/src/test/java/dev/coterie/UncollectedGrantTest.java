@@ -11,12 +11,18 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
@@ -42,6 +48,24 @@ class UncollectedGrantTest extends SidecarFixture {
         case ANY_OF -> CompletableFuture.anyOf(never, grant);
         case ALL_OF -> CompletableFuture.allOf(done, grant);
         case MINIMAL_STAGE -> grant.minimalCompletionStage().toCompletableFuture();
+      };
+    }
+  }
+
+  /** The stages that pass a grant on, and show it to no function. */
+  private enum Relay {
+    COPY, EXCEPTIONALLY_TWICE, EXCEPTIONALLY_ASYNC, COMPOSE, COMPOSE_ASYNC, MIXED;
+
+    <T> CompletableFuture<T> on(CompletableFuture<T> grant) {
+      return switch (this) {
+        case COPY -> grant.copy();
+        case EXCEPTIONALLY_TWICE -> grant.exceptionally(error -> null).exceptionally(error -> null);
+        case EXCEPTIONALLY_ASYNC -> grant.exceptionallyAsync(error -> null)
+            .exceptionallyAsync(error -> null, Runnable::run);
+        case COMPOSE -> grant.exceptionallyCompose(CompletableFuture::failedFuture);
+        case COMPOSE_ASYNC -> grant.exceptionallyComposeAsync(CompletableFuture::failedFuture)
+            .exceptionallyComposeAsync(CompletableFuture::failedFuture, Runnable::run);
+        case MIXED -> grant.copy().exceptionally(error -> null).exceptionallyCompose(error -> grant).copy();
       };
     }
   }
@@ -292,6 +316,180 @@ class UncollectedGrantTest extends SidecarFixture {
     assertEquals(3, lockState().shares());
     List.of(awaited.get(), polled.get(), received.get()).forEach(lease -> assertTrue(((Lease) lease).isHeld()));
     assertFalse(joined.get().ended().isDone());
+  }
+
+  @Test
+  void a_lease_is_released_if_the_stage_that_passes_it_on_is_given_up() throws Exception {
+    Map<String, Consumer<CompletableFuture<LockGuard>>> waysToGiveUp = Map.of(
+        "outrun", UncollectedGrantTest::outrun,
+        "outrun-with-limit", stage -> outrun(stage.orTimeout(1, TimeUnit.HOURS)),
+        "timed-out", UncollectedGrantTest::timedOut,
+        "cancelled", stage -> stage.cancel(false),
+        "combined", stage -> stage.thenCombine(CompletableFuture.failedFuture(new Exception()), (lease, _) -> lease));
+    List<LockGuard> rivals = new ArrayList<>();
+    for (Relay relay : Relay.values()) {
+      for (var way : waysToGiveUp.entrySet()) {
+        String lockName = name + "-" + relay + "-" + way.getKey();
+        rivals.add(otherClient.getLock(lockName).acquire().get());
+        way.getValue().accept(relay.on(client.getLock(lockName).acquire()));
+      }
+    }
+
+    rivals.forEach(Lease::close);
+    awaitExpiryOfALaterGrant();
+
+    awaitEquals(List.of(), this::heldLocks);
+  }
+
+  @Test
+  void a_lease_stays_with_whoever_reads_the_stage_that_passes_it_on() throws Exception {
+    DistributedLock lock = client.getLock(name);
+    LockGuard rival = otherClient.getLock(name).acquire().get();
+    List<Future<?>> receivers = new ArrayList<>();
+    List<CompletableFuture<?>> polled = new ArrayList<>();
+    List<CompletableFuture<LocalMember>> neverAsked = new ArrayList<>();
+    for (Relay relay : Relay.values()) {
+      for (Combinator combinator : Combinator.values()) {
+        receivers.add(combinator.on(relay.on(lock.acquireRead())));
+      }
+
+      var blocked = new FutureTask<>(relay.on(lock.acquireRead())::join);
+      Thread.startVirtualThread(blocked);
+      var shared = lock.acquireRead();
+      outrun(relay.on(shared));
+      receivers.addAll(List.of(
+          blocked,
+          shared.thenApply(lease -> lease),
+          relay.on(lock.acquireRead()).thenRun(() -> {}),
+          relay.on(lock.acquireRead().thenApply(lease -> lease)),
+          relay.on(relay.on(lock.acquireRead()).thenApply(lease -> lease))));
+      polled.add(outrun(relay.on(lock.acquireRead())));
+      neverAsked.add(relay.on(group.join()));
+    }
+
+    rival.close();
+    awaitEquals(true, () -> polled.stream().allMatch(Future::isDone));
+    awaitExpiryOfALaterGrant();
+
+    assertEquals(receivers.size() + polled.size(), lockState().shares());
+    for (Future<?> receiver : receivers) {
+      // Some of these stages have no result.
+      assertTrue(!(receiver.get() instanceof Lease lease) || lease.isHeld());
+    }
+    polled.forEach(stage -> assertTrue(((Lease) stage.resultNow()).isHeld()));
+    neverAsked.forEach(stage -> assertFalse(stage.join().ended().isDone()));
+  }
+
+  @Test
+  void a_copy_of_a_granted_acquire_collects_the_lease_only_when_it_is_read() throws Exception {
+    List<Reader> readers = List.of(CompletableFuture::get, CompletableFuture::join, CompletableFuture::resultNow,
+        stage -> stage.getNow(null), stage -> stage.thenApply(lease -> lease).getNow(null));
+    DistributedLock lock = client.getLock(name);
+    var unread = parked(lock.acquireRead());
+    CompletableFuture.anyOf(CompletableFuture.completedFuture("shutdown"), unread.copy());
+
+    List<Object> leases = new ArrayList<>();
+    for (Reader reader : readers) {
+      leases.add(reader.read(parked(lock.acquireRead()).copy()));
+    }
+    awaitExpiryOfALaterGrant();
+
+    awaitEquals(readers.size(), () -> lockState().shares());
+    leases.forEach(lease -> assertTrue(((Lease) lease).isHeld()));
+    assertFails("deadline_exceeded", unread);
+  }
+
+  @Test
+  void the_function_after_a_copy_gets_a_grant_that_has_arrived_even_if_its_stage_is_cancelled() throws Exception {
+    var queued = new CompletableFuture<Runnable>();
+    var received = new CompletableFuture<Lease>();
+    var stage = client.getLock(name).acquire().copy().thenAcceptAsync(received::complete, queued::complete);
+    Runnable function = queued.get();
+
+    stage.cancel(false);
+    function.run();
+
+    assertTrue(received.resultNow().isHeld());
+  }
+
+  @Test
+  void the_lease_of_a_fallback_is_released_if_its_stage_is_given_up() throws Exception {
+    LockGuard rival = otherClient.getLock(name).acquire().get();
+    DistributedLock lock = client.getLock(name);
+    List<CompletableFuture<Lease>> fallbacks = new CopyOnWriteArrayList<>();
+    Function<Throwable, CompletableFuture<Lease>> retry = error -> {
+      var fallback = lock.acquireRead();
+      fallbacks.add(fallback);
+      return fallback;
+    };
+    outrun(lock.acquireRead().exceptionallyCompose(retry));
+    lock.acquireRead().exceptionallyCompose(retry).copy().cancel(false);
+    timedOut(failed(lock.acquireRead()).exceptionallyCompose(retry));
+    failed(lock.acquireRead()).exceptionallyCompose(retry).copy().cancel(false);
+
+    rival.close();
+
+    awaitEquals(4L, () -> fallbacks.stream().filter(CompletableFuture::isCompletedExceptionally).count());
+    awaitEquals(List.of(), this::heldLocks);
+  }
+
+  @Test
+  void the_lease_of_a_fallback_stays_with_whoever_reads_its_stage() throws Exception {
+    LockGuard rival = otherClient.getLock(name).acquire().get();
+    DistributedLock lock = client.getLock(name);
+    Supplier<CompletableFuture<Lease>> retried =
+        () -> failed(lock.acquireRead()).exceptionallyCompose(error -> lock.acquireRead());
+    var shared = lock.acquireRead();
+    var sibling = shared.exceptionallyCompose(error -> lock.acquireRead()).thenApply(lease -> lease);
+    shared.copy().cancel(false);
+    var polled = retried.get().copy();
+    var receivers = List.of(
+        sibling,
+        polled,
+        retried.get().thenApply(lease -> lease),
+        CompletableFuture.anyOf(retried.get(), new CompletableFuture<>()),
+        failed(lock.acquireRead()).exceptionallyCompose(error -> lock.acquireRead().thenApply(lease -> lease)));
+
+    rival.close();
+    awaitEquals(true, polled::isDone);
+    awaitExpiryOfALaterGrant();
+
+    assertEquals(receivers.size(), lockState().shares());
+    receivers.forEach(stage -> assertTrue(((Lease) stage.join()).isHeld()));
+  }
+
+  @Test
+  void a_time_limit_that_passes_while_a_lease_is_uncollected_still_ends_the_fallback() throws Exception {
+    var stage = parked(client.getLock(name).acquire())
+        .exceptionallyCompose(error -> new CompletableFuture<>())
+        .orTimeout(0, TimeUnit.SECONDS);
+
+    awaitEquals(true, stage::isCompletedExceptionally);
+
+    assertInstanceOf(TimeoutException.class, stage.exceptionNow());
+    awaitEquals(List.of(), this::heldLocks);
+  }
+
+  private List<String> heldLocks() throws Exception {
+    return client.catalog().locks(name).get().stream().map(lock -> lock.name().substring(name.length())).toList();
+  }
+
+  /** Waits for the grant. Each public way to see it would collect it. */
+  private static <T> CompletableFuture<T> parked(CompletableFuture<T> acquire) throws Exception {
+    awaitEquals(true, ((GrantFuture<T>) acquire)::isParked);
+    return acquire;
+  }
+
+  private static <T> CompletableFuture<T> failed(CompletableFuture<T> acquire) {
+    assertTrue(acquire.completeExceptionally(new TimeoutException()));
+    return acquire;
+  }
+
+  private static <T> CompletableFuture<T> outrun(CompletableFuture<T> future) {
+    var shutdown = new CompletableFuture<Void>();
+    CompletableFuture.anyOf(future, shutdown);
+    shutdown.complete(null);
+    return future;
   }
 
   private void awaitExpiryOfALaterGrant() throws Exception {
