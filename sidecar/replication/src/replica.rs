@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLoc
 use coterie_core::command::{self, Command, Envelope, Outcome};
 use coterie_core::machine::snapshot::MachineImage;
 use coterie_core::machine::{Footprint, Machine, PinnedViews};
-use coterie_core::{ErrorCode, Rejection, Revision, version};
+use coterie_core::{ErrorCode, PartitionGroupName, Rejection, Revision, version};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
 use tokio::sync::{Notify, watch};
@@ -130,6 +130,7 @@ pub(crate) struct LogGrowth {
 pub(crate) struct Replica {
     pub(crate) env: Env,
     pub(crate) meter: FootprintMeter,
+    group: PartitionGroupName,
     node: u64,
     state: RwLock<State>,
     /// Locked only while the state's lock is held.
@@ -168,7 +169,14 @@ impl std::fmt::Debug for Replica {
 
 impl Replica {
     /// Creates a replica. If `state.last` is set, the state counts as restored from a snapshot.
-    pub(crate) fn new(env: Env, node: u64, state: State, policy: SnapshotPolicy, meter: FootprintMeter) -> Arc<Self> {
+    pub(crate) fn new(
+        env: Env,
+        group: PartitionGroupName,
+        node: u64,
+        state: State,
+        policy: SnapshotPolicy,
+        meter: FootprintMeter,
+    ) -> Arc<Self> {
         meter.changed(&state.machine);
         let from_snapshot = state.last.map(|_| state.machine.revision());
         Arc::new(Self {
@@ -178,6 +186,7 @@ impl Replica {
             version: AtomicU32::new(state.machine.version()),
             unreadable: OnceLock::new(),
             meter,
+            group,
             node,
             env,
             hub: Mutex::new(EventHub::new(from_snapshot)),
@@ -284,7 +293,7 @@ impl Replica {
                     let before = envelopes.iter().any(raises_version).then(|| state.machine.clone());
                     let machine = &mut state.machine;
                     machine.set_time(time_ms);
-                    let one = |envelope| apply_one(&self.env, machine, &mut hub, wall_ms, envelope);
+                    let one = |envelope| apply_one(self, machine, &mut hub, wall_ms, envelope);
                     let applied: Result<Outcomes, version::UnknownMachineVersion> =
                         envelopes.into_iter().map(one).collect();
                     match (applied, before) {
@@ -520,7 +529,7 @@ fn ahead_ms(env: &Env, time_ms: u64) -> i64 {
 
 /// Applies one command at the next revision. Revisions count commands, not entries.
 fn apply_one(
-    env: &Env,
+    Replica { env, group, .. }: &Replica,
     machine: &mut Machine,
     hub: &mut EventHub,
     ts_ms: u64,
@@ -529,7 +538,7 @@ fn apply_one(
     match envelope {
         Ok(envelope) => {
             let revision = Revision(machine.revision().0 + 1);
-            let applied = machine.apply(revision, ts_ms, &envelope)?;
+            let applied = machine.apply_in(Some(group), revision, ts_ms, &envelope)?;
             if let Some(partition) = &hub.logs_elections_of {
                 crate::elections::report(env, partition, machine, &applied.events);
             }

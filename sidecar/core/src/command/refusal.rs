@@ -92,6 +92,13 @@ pub enum Refusal {
         /// The newer one.
         seen: u64,
     },
+    /// A fence has a token above all that its group or lock has issued.
+    UnissuedToken {
+        /// The group or lock.
+        source: Primitive,
+        /// The token of the fence.
+        token: u64,
+    },
 }
 
 impl From<Refusal> for Rejection {
@@ -117,6 +124,12 @@ impl From<Refusal> for Rejection {
                      holds the lock"
                 );
                 Self::new(ErrorCode::StaleTerm, message)
+            }
+            Refusal::UnissuedToken { source, token } => {
+                let message = format!(
+                    "fence: carries {token}, which {source} has not issued; give the term or token that Coterie gave you"
+                );
+                Self::new(ErrorCode::InvalidArgument, message)
             }
             Refusal::SecondDefault { namespace, partition_group } => {
                 let message = format!(

@@ -51,7 +51,8 @@ use crate::command::{
 };
 use crate::generation::{self, Moment};
 use crate::ids::{
-    EventId, GroupName, LockName, MapName, MemberName, Primitive, PrimitiveKind, QueueId, Revision, SessionId, Term,
+    EventId, GroupName, LockName, MapName, MemberName, PartitionGroupName, Primitive, PrimitiveKind, QueueId, Revision,
+    SessionId, Term,
 };
 use crate::limits::TIME_LOST_MS_MAX;
 use crate::registry::ClusterRegistry;
@@ -252,6 +253,20 @@ impl Machine {
         proposed_ms: u64,
         envelope: &Envelope,
     ) -> Result<Applied, version::UnknownMachineVersion> {
+        self.apply_in(None, revision, proposed_ms, envelope)
+    }
+
+    /// Like [`Machine::apply`], for a partition of this partition group. It checks the tokens of its own groups and locks.
+    ///
+    /// # Errors
+    /// See [`Machine::apply`].
+    pub fn apply_in(
+        &mut self,
+        group: Option<&PartitionGroupName>,
+        revision: Revision,
+        proposed_ms: u64,
+        envelope: &Envelope,
+    ) -> Result<Applied, version::UnknownMachineVersion> {
         self.check_supported(&envelope.command)?;
         #[cfg(coterie_mutants)]
         self.count();
@@ -276,14 +291,14 @@ impl Machine {
             events: Vec::new(),
         };
         let outcome = match envelope.request {
-            None => self.execute(&mut context, &envelope.command),
+            None => self.execute(group, &mut context, &envelope.command),
             Some(request) => {
                 let fingerprint = request_fingerprint::fingerprint(&envelope.command);
                 match self.dedup.admit(request, fingerprint, &context) {
                     Verdict::Rejected(rejection) => Err(rejection),
                     Verdict::Applied(outcome) => self.refresh(&envelope.command, outcome),
                     Verdict::New => {
-                        let outcome = self.execute(&mut context, &envelope.command);
+                        let outcome = self.execute(group, &mut context, &envelope.command);
                         if !needs_new_session(&envelope.command, &outcome) {
                             self.dedup.store(request, fingerprint, &context, &outcome);
                         }
@@ -341,7 +356,12 @@ impl Machine {
         }
     }
 
-    fn execute(&mut self, context: &mut ApplyContext, command: &Command) -> Outcome {
+    fn execute(
+        &mut self,
+        group: Option<&PartitionGroupName>,
+        context: &mut ApplyContext,
+        command: &Command,
+    ) -> Outcome {
         match command {
             Command::OpenSession { member, incarnation, ttl_ms } => {
                 self.open_session(context, member, *incarnation, *ttl_ms)
@@ -358,7 +378,10 @@ impl Machine {
             Command::Group { name, op } => self.change_group(context, name, op),
             Command::Registry(op) => self.change_registry(context, op),
             Command::Map { name, op } => self.change_map(context, name, op, None),
-            Command::FencedMap { name, fence, op } => self.change_fenced_map(context, name, fence, op),
+            Command::FencedMap { name, fence, op } => match self.refuse_unissued_token(group, fence) {
+                Some(refusal) => Ok(Reply::Refused(refusal)),
+                None => self.change_fenced_map(context, name, fence, op),
+            },
             Command::Lock { name, op } => self.change_lock(context, name, op),
             Command::RaiseVersion(to) => self.raise_version(*to),
             Command::Queue { id, op } => self.change_queue(context, id, op),

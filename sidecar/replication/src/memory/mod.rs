@@ -125,7 +125,8 @@ impl MemoryEngine {
             InitialState::State(machine) => State::at_index(*machine, 1),
         };
         let never = SnapshotPolicy { entries: u64::MAX, bytes: u64::MAX };
-        let replica = Replica::new(env.clone(), node.0, state, never, options.capacity.meter(false));
+        let replica =
+            Replica::new(env.clone(), options.id.group.clone(), node.0, state, never, options.capacity.meter(false));
         if is_asynchronous {
             replica.with_state_and_hub(|_, hub| hub.allow_rollback());
         }

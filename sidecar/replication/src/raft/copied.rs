@@ -44,7 +44,7 @@ pub async fn continue_replica(
     let mut state = super::restore(&id, generation, &file).await.map_err(io::Error::other)?;
     state.machine = state.machine.with_supported_version(machine_version);
     let never = SnapshotPolicy { entries: u64::MAX, bytes: u64::MAX };
-    let replica = Replica::new(env, node.0, state, never, capacity.meter(true));
+    let replica = Replica::new(env, id.group.clone(), node.0, state, never, capacity.meter(true));
     let replayed = replay(&mut log, &replica).await;
     replica.meter.close();
     let (index, machine) = (replayed?, replica.state().machine.clone());

@@ -106,7 +106,7 @@ impl RaftEngine {
         state.machine = state.machine.with_supported_version(machine_version);
         let state_is_pristine = state.last.is_none();
         let policy = SnapshotPolicy { entries: options.snapshot_entries, bytes: SNAPSHOT_BYTES };
-        let replica = Replica::new(env.clone(), node.0, state, policy, options.capacity.meter(true));
+        let replica = Replica::new(env.clone(), id.group.clone(), node.0, state, policy, options.capacity.meter(true));
         if file.current().is_some() {
             replica.note_snapshot(file.bytes());
         }

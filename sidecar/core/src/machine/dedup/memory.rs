@@ -96,7 +96,7 @@ fn text_of(refusal: &Refusal) -> &str {
         Refusal::SecondDefault { namespace, .. }
         | Refusal::NotNextDefault { namespace, .. }
         | Refusal::NamespaceRunning { namespace, .. } => namespace,
-        Refusal::StaleAfterDrop { source, .. } => &source.name,
+        Refusal::StaleAfterDrop { source, .. } | Refusal::UnissuedToken { source, .. } => &source.name,
         Refusal::BroadcastInSequence | Refusal::StaleAttempt { .. } | Refusal::StaleDelivery { .. } => "",
     }
 }

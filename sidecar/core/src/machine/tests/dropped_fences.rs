@@ -59,6 +59,27 @@ fn s39_any_number_of_readers_shut_out_their_predecessors_and_leave_room_for_writ
 }
 
 #[test]
+fn a_token_that_a_source_of_the_partition_has_not_issued_is_refused_and_fences_nobody() {
+    let mut partition = Partition::newest();
+    let session = partition.session("pod");
+    partition.join("crew", session);
+    let (token, _) = lock_request(&partition.ok(acquire("job-1", session)));
+    let term = partition.leader("crew").0;
+    let mut code_in = |group: &str, command| {
+        let (machine, envelope) = (&mut partition.machine, Envelope { request: None, command });
+        let applied = machine.apply_in(Some(&group.into()), Revision(machine.revision().0 + 1), 0, &envelope);
+        applied.expect("the version is supported").outcome.err().map(|rejection| rejection.code)
+    };
+
+    let shard = FenceSource::of_shard("data".into(), &"crew".into(), 0);
+    for (source, issued) in [(leader(), term.0), (holder(1), token.0), (shard, token.0)] {
+        assert_eq!(code_in("data", write("m", &source, issued + 1_000)), Some(ErrorCode::InvalidArgument));
+        assert_eq!(code_in("data", write("m", &source, issued)), None);
+        assert_eq!(code_in("other", write("n", &source, issued + 1_000)), None, "a namesake is not its source");
+    }
+}
+
+#[test]
 fn a_map_for_each_job_of_one_leader_leaves_one_token_behind() {
     let mut partition = Partition::newest();
     for job in 0..100 {

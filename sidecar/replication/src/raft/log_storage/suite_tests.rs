@@ -82,6 +82,7 @@ impl StoreBuilder<TypeConfig, LogStorage, GapFilling> for OnMemDisk {
         let state = State { machine: Machine::new(0), last: None, membership: StoredMembership::default() };
         let replica = Replica::new(
             env.clone(),
+            "data".into(),
             1,
             state,
             SnapshotPolicy { entries: 1_000, bytes: 1_000_000 },

@@ -64,14 +64,21 @@ fn replica(world: &World, term: u64, entries: u64) -> Arc<Replica> {
     let leader = openraft::impls::leader_id_adv::LeaderId { term, node_id: 1 };
     let last = Some(LogId::new(leader, entries));
     let state = State { machine, last, membership: StoredMembership::default() };
-    Replica::new(world.env.clone(), 1, state, SnapshotPolicy { entries: 1, bytes: 1 }, Default::default())
+    Replica::new(
+        world.env.clone(),
+        "data".into(),
+        1,
+        state,
+        SnapshotPolicy { entries: 1, bytes: 1 },
+        Default::default(),
+    )
 }
 
 #[tokio::test]
 async fn a_log_that_has_aged_is_compacted_sooner_but_only_once() {
     let state = State { machine: Machine::new(0), last: None, membership: StoredMembership::default() };
     let policy = SnapshotPolicy { entries: 100_000, bytes: u64::MAX };
-    let replica = Replica::new(coterie_env::real(), 1, state, policy, Default::default());
+    let replica = Replica::new(coterie_env::real(), "data".into(), 1, state, policy, Default::default());
     replica.count_applied(4_000, 0);
     assert!(!replica.is_snapshot_due());
 
