@@ -132,6 +132,9 @@ struct Run {
     /// The threads that serve requests, from 1 to 64. Empty: one with up to two cores, and otherwise two.
     #[arg(long, env = "COTERIE_THREADS", value_parser = parse_threads, default_value = "")]
     threads: NonZeroUsize,
+    /// Close the API's loopback port to other users, except root. `coterie up` sets it.
+    #[arg(long, hide = true, env = "COTERIE_API_OWN_USER", value_parser = clap::builder::FalseyValueParser::new())]
+    api_own_user: bool,
 }
 
 /// The cap on the machine version, if there is one.
@@ -304,7 +307,9 @@ async fn run(run: Run) -> anyhow::Result<()> {
     let member = config.local.name.clone();
     let (api_socket, api_token) = (Some(api_socket), required_token()?);
     let metrics_token = std::env::var("COTERIE_METRICS_TOKEN").ok().filter(|token| !token.trim().is_empty());
-    let options = Options { env: coterie_env::real(), config, data_directory, api_socket, api_token, metrics_token };
+    let env =
+        if run.api_own_user { coterie_env::real::with_private_port(config.api.port()) } else { coterie_env::real() };
+    let options = Options { env, config, data_directory, api_socket, api_token, metrics_token };
     let node = tokio::select! {
         node = Node::start_with(options, Sizes::default(), versions(run.max_machine_version)) => node?,
         // The start may wait long, for example for a certificate.

@@ -53,6 +53,7 @@ impl Process {
         for name in inherited.filter(|name| name.to_string_lossy().starts_with("COTERIE_") && !is_kept(name)) {
             command.env_remove(name);
         }
+        command.env("COTERIE_API_OWN_USER", "true");
         command.envs(log_level.map(|level| ("COTERIE_LOG", level))).envs(variables.iter().cloned());
         // In its own process group, the sidecar does not get Ctrl-C. The launcher does, and stops it gracefully.
         command.process_group(0).stdin(Stdio::null()).stdout(log).stderr(stderr);

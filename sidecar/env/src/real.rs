@@ -12,7 +12,17 @@ use crate::random::Random;
 mod disk;
 mod memory;
 mod network;
+#[cfg(target_os = "linux")]
+mod socket_owner;
 mod spawn;
+
+/// macOS names the user of Unix sockets only.
+#[cfg(target_os = "macos")]
+mod socket_owner {
+    pub(super) fn user(_: std::net::SocketAddr, _: std::net::SocketAddr) -> std::io::Result<u32> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
+}
 
 /// Returns the operating system's clock, randomness, file system, network and threads.
 ///
@@ -23,12 +33,17 @@ pub fn real() -> Env {
         random: Arc::new(SystemRandom::default()),
         disk: Arc::new(disk::SystemDisk),
         memory: Arc::new(memory::SystemMemory::default()),
-        network: Arc::new(network::SystemNetwork),
+        network: Arc::new(network::SystemNetwork::default()),
         spawn: Arc::new(spawn::SystemSpawn),
         latencies: Arc::default(),
         majority_clock: Arc::default(),
         causes: Arc::default(),
     }
+}
+
+/// Like [`real`], with a loopback port that closes the connections of other users. That works on Linux only.
+pub fn with_private_port(port: u16) -> Env {
+    Env { network: Arc::new(network::SystemNetwork { private_port: Some(port) }), ..real() }
 }
 
 /// Raises this process's limit of open files as far as it may. A member holds a connection of every client sidecar, and

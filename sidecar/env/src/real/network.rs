@@ -7,13 +7,18 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
+use super::socket_owner;
 use crate::network::{Descriptors, Listener, Network, Stream};
 
 /// Connections that the kernel has accepted and the process has not.
 const BACKLOG: u32 = 1024;
 
 /// The network of this machine.
-pub(super) struct SystemNetwork;
+#[derive(Default)]
+pub(super) struct SystemNetwork {
+    /// The port that only this process's user and root may call from this machine.
+    pub(super) private_port: Option<u16>,
+}
 
 #[async_trait::async_trait]
 impl Network for SystemNetwork {
@@ -28,7 +33,13 @@ impl Network for SystemNetwork {
         let mut failed = None;
         for address in lookup_host(address).await? {
             match bind(address) {
-                Ok(listener) => return Ok(Box::new(SystemListener(listener))),
+                Ok(listener) => {
+                    // Only a kernel that names the user of this socket can name those of the callers.
+                    let is_private = self.private_port == Some(address.port())
+                        && address.ip().is_loopback()
+                        && socket_owner::user(address, address).is_ok();
+                    return Ok(Box::new(SystemListener { listener, is_private }));
+                }
                 Err(error) => failed = Some(error),
             }
         }
@@ -70,21 +81,41 @@ fn no_ipv6(error: &io::Error) -> bool {
     [rustix::io::Errno::AFNOSUPPORT, rustix::io::Errno::ADDRNOTAVAIL].iter().any(|no| code == Some(no.raw_os_error()))
 }
 
-struct SystemListener(TcpListener);
+struct SystemListener {
+    listener: TcpListener,
+    is_private: bool,
+}
+
+/// Fails unless a connection from this machine belongs to this process's user or to root.
+fn require_own_user(stream: &TcpStream, from: SocketAddr) -> io::Result<()> {
+    const REFUSAL: &[u8] = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\nthis cluster belongs to another user\n";
+
+    let user = socket_owner::user(from, stream.local_addr()?)?;
+    if [0, rustix::process::geteuid().as_raw()].contains(&user) {
+        return Ok(());
+    }
+    rustix::net::send(stream, REFUSAL, rustix::net::SendFlags::empty())?;
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("user {user} may not call this port")))
+}
 
 #[async_trait::async_trait]
 impl Listener for SystemListener {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-        let (stream, from) = self.0.accept().await?;
+        let (stream, from) = loop {
+            let (stream, from) = self.listener.accept().await?;
+            // A dual-stack listener reports an IPv4 peer as ::ffff:a.b.c.d, but loopback checks must see 127.0.0.1.
+            let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+            if !self.is_private || require_own_user(&stream, from).is_ok() {
+                break (stream, from);
+            }
+        };
         // On macOS this fails if the peer has already reset the connection. That is no failure of the listener.
         let _ = stream.set_nodelay(true);
-        // A dual-stack listener reports an IPv4 peer as ::ffff:a.b.c.d, but loopback checks must see 127.0.0.1.
-        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         Ok((Box::new(stream), from))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        self.listener.local_addr()
     }
 }
 
@@ -96,7 +127,7 @@ mod tests {
     use super::*;
 
     async fn echo_once(listen: &str, connect: &str) {
-        let mut listener = SystemNetwork.listen(listen).await.unwrap();
+        let mut listener = SystemNetwork::default().listen(listen).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let server = tokio::spawn(async move {
             let (mut stream, from) = listener.accept().await.unwrap();
@@ -105,7 +136,7 @@ mod tests {
             stream.write_all(&byte).await.unwrap();
             from
         });
-        let mut stream = SystemNetwork.connect(&format!("{connect}:{port}")).await.unwrap();
+        let mut stream = SystemNetwork::default().connect(&format!("{connect}:{port}")).await.unwrap();
         stream.write_all(b"x").await.unwrap();
         let mut byte = [0];
         stream.read_exact(&mut byte).await.unwrap();
@@ -116,6 +147,17 @@ mod tests {
     #[tokio::test]
     async fn a_name_is_resolved_and_bytes_flow_both_ways() {
         echo_once("127.0.0.1:0", "localhost").await;
+    }
+
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    async fn the_kernel_names_the_user_of_an_open_connection_only() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (from, to) = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
+        assert_eq!(socket_owner::user(from, to).unwrap(), rustix::process::geteuid().as_raw());
+        drop(stream);
+        assert!(socket_owner::user(from, to).is_err());
     }
 
     #[tokio::test]

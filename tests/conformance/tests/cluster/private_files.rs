@@ -1,5 +1,6 @@
 //! Other users of the machine cannot read a member's data or keys.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -35,6 +36,28 @@ fn a_local_cluster_is_closed_to_other_users_whatever_the_umask() {
         start_with_umask(&cluster, "000").await;
         assert_eq!(shell(cluster.home(), OPEN_FILES), "");
         assert_eq!(shell(cluster.home(), "stat -c %a ."), "700\n");
+    });
+}
+
+#[test]
+fn a_local_cluster_answers_no_other_user() {
+    const NOBODY: u32 = 65_534;
+    run(async {
+        let cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
+        start_with_umask(&cluster, "022").await;
+        let url = format!("{}/v1/maps/settings/entries/password", cluster.endpoint(0));
+        let curl = || {
+            let mut curl = Command::new("curl");
+            curl.args(["--silent", "--noproxy", "*", &url]);
+            curl
+        };
+        assert_eq!(curl().output().expect("run curl").stdout, b"secret");
+
+        // Only root can become another user.
+        if rustix::process::geteuid().is_root() {
+            let answer = curl().uid(NOBODY).output().expect("run curl").stdout;
+            assert_eq!(String::from_utf8_lossy(&answer), "this cluster belongs to another user\n");
+        }
     });
 }
 
