@@ -65,8 +65,7 @@ async fn unattended_queue(
     group: &PartitionGroupName,
     deadline: Deadline,
 ) -> Result<Option<QueueId>, Rejection> {
-    let (view, router) = (context.cluster_view().view()?, context.router());
-    let partitions: Vec<_> = view.registry.partitions().map(|(id, ..)| id).filter(|id| id.group == *group).collect();
+    let (partitions, router) = (partitions_of(context, group)?, context.router());
     for partition in &partitions {
         let (kind, limit) = (ListKind::Queues(None), PAGE_ENTRIES_MAX);
         let mut query = ListQuery { kind, prefix: String::new(), after: Default::default(), limit };
@@ -118,14 +117,18 @@ pub(super) async fn raise_terms(
     Ok(generation)
 }
 
+fn partitions_of(context: &ClusterContext, group: &PartitionGroupName) -> Result<Vec<PartitionId>, Rejection> {
+    let view = context.cluster_view().view()?;
+    Ok(view.registry.partitions().map(|(id, ..)| id).filter(|id| id.group == *group).collect())
+}
+
 async fn raise_to(
     context: &ClusterContext,
     group: &PartitionGroupName,
     generation: u64,
     deadline: Deadline,
 ) -> Result<(), Rejection> {
-    let (view, router) = (context.cluster_view().view()?, context.router());
-    let partitions: Vec<_> = view.registry.partitions().map(|(id, ..)| id).filter(|id| id.group == *group).collect();
+    let (partitions, router) = (partitions_of(context, group)?, context.router());
     let raises = partitions.iter().map(|id| {
         router.retry_while_outdated(deadline, move || {
             router.write_as(None, id, Command::RaiseTerms(generation), deadline)
