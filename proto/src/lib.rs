@@ -10,6 +10,7 @@ pub mod v1 {
 /// The protocol between sidecars, over mTLS.
 pub mod peer {
     include!("generated/coterie.peer.v1.rs");
+    include!("generated/server/coterie.peer.v1.rs");
 }
 
 /// The API that the operator and the CLI call on a sidecar.

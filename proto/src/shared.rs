@@ -8,8 +8,6 @@ use prost::{DecodeError, Message};
 
 use crate::v1;
 
-include!("generated/shared/coterie.v1.rs");
-
 // Field numbers in `v1::ResultBatch` and `v1::Result`.
 const RESULTS: u32 = 1;
 const ID: u32 = 1;

@@ -48,20 +48,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         large.iter().fold(messages, |builder, field| builder.boxed(format!(".coterie.v1.Result.response.{field}")));
     messages.compile_fds(descriptors.clone())?;
     // The peer service again, with small buffers (`proto/src/codec.rs`).
-    let file = descriptors.file.iter().filter(|file| file.package() == "coterie.peer.v1").cloned().collect();
-    let peer = tonic_prost_build::configure().bytes(".").codec_path("crate::codec::SmallBufferCodec");
-    peer.compile_fds(prost_types::FileDescriptorSet { file })?;
-    // A second server for `Operations`, whose results share encoded events (`proto/src/shared.rs`).
-    for file in &mut descriptors.file {
-        file.service.retain(|service| service.name() == "Operations");
+    descriptors.file.retain(|file| file.package() == "coterie.peer.v1");
+    let peer = || tonic_prost_build::configure().bytes(".").codec_path("crate::codec::SmallBufferCodec");
+    peer().build_server(false).compile_fds(descriptors.clone())?;
+    // Its server leaves out the streams that last. The sidecar frames those itself, because tonic's buffers never shrink.
+    for service in descriptors.file.iter_mut().flat_map(|file| &mut file.service) {
+        service.method.retain(|method| !["Link", "Reach", "Watch"].contains(&method.name()));
     }
-    let shared = out.join("shared");
-    std::fs::create_dir_all(&shared)?;
-    tonic_prost_build::configure()
+    let server = out.join("server");
+    std::fs::create_dir_all(&server)?;
+    peer()
         .build_client(false)
-        .out_dir(&shared)
-        .extern_path(".coterie", "crate")
-        .extern_path(".coterie.v1.ResultBatch", "crate::shared::ResultBatch")
+        .out_dir(&server)
+        .extern_path(".coterie.peer.v1", "crate::peer")
         .compile_fds(descriptors)?;
     Ok(())
 }

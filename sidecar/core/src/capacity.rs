@@ -12,6 +12,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, MapOp, QueueOp, Settlement};
+use crate::limits::{BACKLOGS_BYTES_MAX, TRAFFIC_BYTES_MAX, TRAFFIC_BYTES_MIN};
 use crate::machine::Machine;
 
 const MIB: u64 = 1 << 20;
@@ -120,6 +121,28 @@ impl MemoryUsage {
     /// Returns how many bytes of recent events, and of log entries for backups, all replicas together may keep.
     pub fn history_bytes(&self) -> u64 {
         self.limit_bytes.map_or(u64::MAX, |limit| limit / 8)
+    }
+
+    /// Returns the size of each budget for what passes through the process: requests, answers and views.
+    pub fn traffic_bytes(&self) -> usize {
+        self.sixteenth().clamp(TRAFFIC_BYTES_MIN, TRAFFIC_BYTES_MAX)
+    }
+
+    /// Returns the size of the budget for the events that wait for slow watchers.
+    pub fn backlog_bytes(&self) -> usize {
+        self.sixteenth().clamp(TRAFFIC_BYTES_MIN, BACKLOGS_BYTES_MAX)
+    }
+
+    /// Returns the memory for connections, watches and waits: what the working memory, the recent events and two copies of
+    /// the state leave.
+    pub fn open_bytes(&self) -> usize {
+        let Some(limit) = self.limit_bytes else { return usize::MAX };
+        let left = limit.saturating_sub(WORKING_BYTES + self.history_bytes() + 2 * self.state_bytes);
+        usize::try_from(left.max(limit / 8)).unwrap_or(usize::MAX)
+    }
+
+    fn sixteenth(&self) -> usize {
+        self.limit_bytes.and_then(|limit| usize::try_from(limit / 16).ok()).unwrap_or(usize::MAX)
     }
 
     fn is_close_to_limit(&self, bytes: u64) -> bool {

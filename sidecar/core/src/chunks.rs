@@ -252,7 +252,7 @@ impl<K: Ord + Hash + Clone, V: Clone> ChunkedMap<K, V> {
     }
 
     /// Removes the chunks before that of `first`.
-    pub(crate) fn release_before<Q: Ord + ?Sized>(&mut self, first: &Q)
+    pub fn release_before<Q: Ord + ?Sized>(&mut self, first: &Q)
     where
         K: Borrow<Q>,
     {

@@ -35,6 +35,7 @@ mod restore;
 mod schedule;
 mod scope;
 mod shards;
+mod sizes;
 mod terms;
 mod transaction;
 

@@ -296,12 +296,25 @@ pub const EVENT_AGE_MS: u64 = 300_000;
 pub const AGED_EVENTS_KEPT: usize = 256;
 /// The size of the events that a partition keeps. Map values may be large. Exceeded: an older watch gets `resync`.
 pub const EVENTS_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The events that may wait for one slow watcher. Exceeded: it gets `resync`.
-pub const WATCHER_QUEUE_MAX: usize = 1_024;
-/// The size of the events that may wait for one slow watcher. Exceeded: it gets `resync`.
-pub const WATCHER_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The size of the events that only the slow watchers of a partition keep. Exceeded: the slowest get `resync`.
-pub const WATCHER_QUEUES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The size of the events that may wait for one watcher, such as those that occur while it reads its view. Each counts about
+/// 200 bytes besides its keys and values. Exceeded: it gets `resync`.
+pub const WATCHER_QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The size of the events that wait for all watchers of one sidecar. They also stay within a sixteenth of its memory limit.
+/// Exceeded: those that are furthest behind get `resync`.
+pub const BACKLOGS_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+// ## Traffic
+
+/// The size of the large requests that one sidecar serves at once. Its answers, and the views that it passes on, have as
+/// much again. Each also stays within a sixteenth of the memory limit. Exceeded: the call waits, or is `overloaded`.
+pub const TRAFFIC_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The least size of each of those budgets, whatever the memory limit.
+pub const TRAFFIC_BYTES_MIN: usize = 4 * 1024 * 1024;
+/// The size of one answer that has no pages, which is a group with the metadata of all its members. It also stays within an
+/// eighth of the memory limit. Exceeded: `too_large`.
+pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The size of an answer that never waits for that budget. A larger one takes a second round trip while the budget is short.
+pub const SMALL_ANSWER_BYTES: usize = 2 * 1024;
 
 // ## Quotas
 
@@ -360,8 +373,7 @@ pub const LOST_DATA_DIRS_MAX: usize = 64;
 const _: () = assert!(CLIENTS_MAX * RESULTS_PER_CLIENT_MAX <= RESULTS_MAX);
 const _: () = assert!(KEY_BYTES_MAX < PAGE_BYTES_MAX);
 const _: () = assert!(VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX <= TRANSACTION_BYTES_MAX);
-const _: () = assert!((CREDIT_MAX as usize) < WATCHER_QUEUE_MAX);
-const _: () = assert!(DELIVERIES_PER_COMMAND_MAX + TIMERS_PER_COMMAND_MAX < WATCHER_QUEUE_MAX);
-const _: () = assert!(HELD_BYTES_MAX + VALUE_BYTES_MAX < WATCHER_QUEUE_BYTES_MAX);
+const _: () = assert!(HELD_BYTES_MAX + VALUE_BYTES_MAX < TRAFFIC_BYTES_MIN);
+const _: () = assert!(ANSWER_BYTES_MAX == 2 * TRAFFIC_BYTES_MAX);
 const _: () = assert!(METADATA_BYTES_MAX < REQUEST_BYTES_MAX);
 const _: () = assert!(SESSION_TTL_MS_MIN <= SESSION_TTL_MS_DEFAULT && SESSION_TTL_MS_DEFAULT <= SESSION_TTL_MS_MAX);

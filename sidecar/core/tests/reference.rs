@@ -35,7 +35,6 @@ const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
         "The map and lock operations, submissions and settlements in flight on all operations streams.",
         "`overloaded`",
     ),
-    ("OPERATIONS_BYTES_MAX", "The values of those operations.", "`overloaded`"),
     ("STREAM_WINDOW", "The operations in flight on one stream.", "the stream is not read"),
     ("STREAM_WINDOW_BYTES", "The values in flight on one stream.", "the stream is not read"),
     ("BATCH_BYTES_MAX", "One batch of operations or results on a stream.", "the stream fails"),

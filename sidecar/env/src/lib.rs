@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+pub mod budget;
 pub mod causes;
 pub mod clock;
 pub mod disk;
@@ -21,6 +22,7 @@ pub mod real;
 pub mod spawn;
 pub mod thread;
 
+pub use budget::{Budget, Budgets, Charge};
 pub use causes::{CauseCounter, Causes};
 pub use clock::{Clock, MajorityClock};
 pub use disk::{Disk, File, Lock};
@@ -43,6 +45,8 @@ pub struct Env {
     pub disk: Arc<dyn Disk>,
     /// The memory limit.
     pub memory: Arc<dyn Memory>,
+    /// What uses that memory on its way through the process.
+    pub budgets: Arc<Budgets>,
     /// Connections between processes.
     pub network: Arc<dyn Network>,
     /// Tasks and threads.

@@ -37,6 +37,7 @@ pub fn real() -> Env {
         spawn: Arc::new(spawn::SystemSpawn),
         latencies: Arc::default(),
         majority_clock: Arc::default(),
+        budgets: Arc::default(),
         causes: Arc::default(),
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use coterie_core::capacity::{MemoryUsage, Shortage, VolumeUsage, WriteClass};
 use coterie_core::machine::{Footprint, Machine, PinnedViews};
-use coterie_env::Env;
+use coterie_env::{Budgets, Env};
 use coterie_store::log::{Demand, Log};
 use tokio::sync::watch;
 
@@ -92,11 +92,12 @@ impl Capacity {
         Self(Arc::default())
     }
 
-    /// Reads the memory limit and usage, and compacts a log that is short of space.
+    /// Reads the memory limit and usage, sizes the budgets by them, and compacts a log that is short of space.
     pub fn refresh(&self, env: &Env) {
         let (limit_bytes, resident_bytes) = (env.memory.limit_bytes(), env.memory.resident_bytes());
         let mut totals = self.totals();
         totals.memory = MemoryUsage { limit_bytes, resident_bytes, ..totals.memory };
+        resize(&env.budgets, totals.memory);
         totals.settling_refreshes = totals.settling_refreshes.saturating_sub(1);
         if totals.writing == 0 && totals.settling_refreshes == 0 {
             totals.free_before_bytes = 0;
@@ -177,6 +178,14 @@ impl Capacity {
     fn totals(&self) -> MutexGuard<'_, Totals> {
         self.0.totals.lock().expect("the lock is not poisoned")
     }
+}
+
+fn resize(Budgets { requests, answers, peer_answers, events, views, open }: &Budgets, memory: MemoryUsage) {
+    for budget in [requests, answers, peer_answers, views] {
+        budget.resize(memory.traffic_bytes());
+    }
+    events.resize(memory.backlog_bytes());
+    open.resize(memory.open_bytes());
 }
 
 /// See [`Capacity::begin_snapshot`].

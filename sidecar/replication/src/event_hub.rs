@@ -7,35 +7,37 @@
 //!
 //! Watchers register under the state's read lock, and events are published under its write lock. So a watcher's first
 //! items (a view, or the events after the one that it names) and its later events have no gap and no overlap. An event
-//! is stored once for all its watchers. A watcher that falls behind loses its queue and resyncs, which bounds the
-//! partition's memory.
+//! is stored once for all its watchers. Once it has left the ring, it counts against the process's budget for events. When
+//! that is used up, the watchers that are furthest behind lose their queues and resync.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::Bytes;
 use coterie_core::command::{Event, PrimitiveView, WatchScope};
-use coterie_core::limits::{
-    AGED_EVENTS_KEPT, EVENTS_BYTES_MAX, EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX,
-    WATCHER_QUEUES_BYTES_MAX,
-};
+use coterie_core::limits::{AGED_EVENTS_KEPT, EVENTS_BYTES_MAX, EVENTS_KEPT};
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, PartitionId, Primitive, Revision};
-use coterie_mutants::{Mutant, Point, is_on, rarely};
+use coterie_env::Budget;
+use coterie_mutants::{Mutant, is_on};
 use tokio::sync::Notify;
 
 use self::audience::Audience;
+pub use self::backlog::Backlog;
+pub use self::encoded_event::{EncodedEvent, Encoding};
+use self::key_index::KeyIndex;
 use self::removals::Removals;
 
 mod audience;
+mod backlog;
+mod encoded_event;
+mod key_index;
 mod removals;
 mod shard_audience;
 
 /// The most entries that a resuming watch has checked for changes. The state is locked meanwhile.
 const CHECKED_ENTRIES_MAX: usize = 10_000;
-/// The most events that a resuming prefix watch scans without checking its own entries first.
-const SCANNED_EVENTS_MAX: usize = 16;
+/// The most events that a resuming prefix watch scans. It finds earlier ones in a [`KeyIndex`].
+const SCANNED_EVENTS_MAX: usize = 64;
 
 /// An item of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,50 +53,6 @@ pub enum WatchItem {
     Event(Arc<EncodedEvent>),
 }
 
-/// An event with its wire encoding, which is computed once for all watchers.
-#[derive(Debug)]
-pub struct EncodedEvent {
-    event: Event,
-    encoded: OnceLock<Bytes>,
-    /// The approximate memory that the event occupies.
-    retained_bytes: usize,
-}
-
-impl EncodedEvent {
-    /// Wraps an event that is not encoded yet.
-    pub fn new(event: Event) -> Self {
-        Self::with_weight(event, false)
-    }
-
-    /// Wraps an event. A watched event counts twice its size, because a watcher may encode it.
-    fn with_weight(event: Event, is_watched: bool) -> Self {
-        let retained_bytes = event.memory_bytes() * if is_watched { 2 } else { 1 };
-        Self { event, encoded: OnceLock::new(), retained_bytes }
-    }
-
-    /// Returns the encoding, and computes it with `encode` on the first call. All callers must pass equivalent
-    /// encoders.
-    pub fn encoded(&self, encode: impl FnOnce(&Event) -> Bytes) -> Bytes {
-        self.encoded.get_or_init(|| encode(&self.event)).clone()
-    }
-}
-
-impl Deref for EncodedEvent {
-    type Target = Event;
-
-    fn deref(&self) -> &Event {
-        &self.event
-    }
-}
-
-impl PartialEq for EncodedEvent {
-    fn eq(&self, other: &Self) -> bool {
-        self.event == other.event
-    }
-}
-
-impl Eq for EncodedEvent {}
-
 /// The recent events of a partition, and its watchers.
 #[derive(Debug, Default)]
 pub(crate) struct EventHub {
@@ -105,10 +63,11 @@ pub(crate) struct EventHub {
     bytes_max: usize,
     /// Every event of the partition after this one is in the ring.
     floor: EventId,
-    /// The memory of the events that have left the ring since `swept` while a watcher still held them.
-    pinned_bytes: usize,
-    /// The floor at the last call of [`EventHub::resync_stalled`].
-    swept: EventId,
+    budget: Budget,
+    /// What events have charged to the budget since the last call of [`EventHub::shed`].
+    charged_bytes: usize,
+    /// By map. They last until the next call of [`EventHub::tidy`].
+    key_indexes: BTreeMap<Primitive, KeyIndex>,
     removals: Removals,
     /// The newest event at the last call of [`EventHub::drop_aged`].
     aged: EventId,
@@ -130,16 +89,15 @@ type Queues = BTreeMap<u64, Arc<Queue>>;
 #[derive(Debug)]
 pub(crate) struct Queue {
     inner: Mutex<QueueInner>,
+    budget: Budget,
     pub(crate) wake: Notify,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct QueueInner {
-    items: VecDeque<WatchItem>,
-    /// A watcher with this many pending items is too slow.
-    items_max: usize,
-    /// The size of the pending events that were published after the watch started.
-    bytes: usize,
+    /// The item that precedes the events.
+    view: Option<Box<WatchItem>>,
+    backlog: Backlog,
     /// The watcher skips the events up to and including this one.
     after: EventId,
     /// Whether events were dropped, so that the next item must be a [`WatchItem::Resync`].
@@ -162,13 +120,8 @@ impl Queue {
         if inner.lost {
             return WatchQueueItem::Lost;
         }
-        match inner.items.pop_front() {
-            Some(item) => {
-                if let WatchItem::Event(event) = &item {
-                    inner.bytes = inner.bytes.saturating_sub(event.memory_bytes());
-                }
-                WatchQueueItem::Item(item)
-            }
+        match inner.view.take().map(|view| *view).or_else(|| inner.backlog.pop().map(WatchItem::Event)) {
+            Some(item) => WatchQueueItem::Item(item),
             None if inner.closed => WatchQueueItem::Closed,
             None => WatchQueueItem::Empty,
         }
@@ -177,11 +130,7 @@ impl Queue {
     /// Empties the queue for a resync. Call it under the state's lock.
     pub(crate) fn restart(&self) {
         let mut inner = self.lock();
-        inner.items.clear();
-        inner.lost = false;
-        inner.after = EventId::default();
-        inner.items_max = WATCHER_QUEUE_MAX;
-        inner.bytes = 0;
+        *inner = QueueInner { closed: inner.closed, ..QueueInner::default() };
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueInner> {
@@ -195,26 +144,22 @@ impl Queue {
         }
         // An event may concern a watcher for several reasons.
         inner.after = event.id;
-        inner.bytes += event.memory_bytes();
-        let is_full = inner.items.len() >= inner.items_max || inner.bytes > WATCHER_QUEUE_BYTES_MAX;
-        if is_full || rarely(Point::WatchFull) {
-            inner.items.clear();
-            inner.lost = true;
-        } else {
-            inner.items.push_back(WatchItem::Event(event.clone()));
+        if !inner.backlog.push(event, &self.budget) {
+            (inner.view, inner.lost) = (None, true);
         }
         drop(inner);
         self.wake.notify_one();
     }
 
-    fn holds_event_up_to(&self, id: EventId) -> bool {
-        // Only the first item can be a view.
-        self.lock().items.iter().take(2).any(|item| matches!(item, WatchItem::Event(event) if event.id <= id))
+    /// Returns the size of the backlog if it has an event up to `id`, and otherwise 0.
+    fn backlog_bytes_behind(&self, id: EventId) -> usize {
+        let backlog = &self.lock().backlog;
+        if backlog.oldest().is_some_and(|oldest| oldest <= id) { backlog.bytes() } else { 0 }
     }
 
     fn mark_lost(&self) {
         let mut inner = self.lock();
-        inner.items.clear();
+        (inner.view, inner.backlog) = Default::default();
         inner.lost = true;
         drop(inner);
         self.wake.notify_one();
@@ -228,7 +173,7 @@ impl Queue {
     /// Ends the watch at once, without its pending items and without a resync.
     fn disconnect(&self) {
         let mut inner = self.lock();
-        inner.items.clear();
+        (inner.view, inner.backlog) = Default::default();
         (inner.lost, inner.closed) = (false, true);
         drop(inner);
         self.wake.notify_one();
@@ -237,14 +182,16 @@ impl Queue {
 
 impl EventHub {
     /// Creates a hub whose ring will hold every event after `revision`.
-    pub(crate) fn new(revision: Option<Revision>) -> Self {
+    pub(crate) fn new(revision: Option<Revision>, budget: Budget) -> Self {
         let floor = floor_at(revision);
-        Self { bytes_max: EVENTS_BYTES_MAX, floor, removals: Removals::after(floor), ..Self::default() }
+        Self { bytes_max: EVENTS_BYTES_MAX, floor, budget, removals: Removals::after(floor), ..Self::default() }
     }
 
-    /// Bounds the ring by the replica's share of memory, from the next event on.
-    pub(crate) fn limit_bytes(&mut self, bytes: usize) {
-        self.bytes_max = bytes.min(EVENTS_BYTES_MAX);
+    /// Bounds the ring by the replica's share of memory, from the next event on, and frees what other watchers need.
+    pub(crate) fn tidy(&mut self, share_bytes: usize) {
+        self.bytes_max = share_bytes.min(EVENTS_BYTES_MAX);
+        self.key_indexes.clear();
+        self.shed();
     }
 
     /// Declares that published events may be rolled back, as with asynchronous replication.
@@ -290,20 +237,27 @@ impl EventHub {
         while let Some(oldest) = self.ring.front().filter(|oldest| is_surplus(self, oldest.id)) {
             self.bytes -= oldest.retained_bytes;
             self.floor = oldest.id;
-            self.pinned_bytes += if Arc::strong_count(oldest) > 1 { oldest.retained_bytes } else { 0 };
+            if Arc::strong_count(oldest) > 1 {
+                oldest.charge(&self.budget);
+                self.charged_bytes += oldest.retained_bytes;
+            }
             self.ring.pop_front();
         }
 
-        if self.pinned_bytes > WATCHER_QUEUES_BYTES_MAX / 2 {
-            self.resync_stalled();
+        // Shedding visits every watcher.
+        if self.charged_bytes > self.bytes_max.min(self.budget.size()) / 8 {
+            self.shed();
         }
     }
 
-    /// Empties the queues that still hold an event that had left the ring at the previous call.
-    fn resync_stalled(&mut self) {
-        let queues = self.watchers.values().flat_map(Audience::queues);
-        queues.filter(|queue| queue.holds_event_up_to(self.swept)).for_each(|queue| queue.mark_lost());
-        (self.pinned_bytes, self.swept) = (0, self.floor);
+    /// Empties the longest queues that reach back beyond the ring, if the budget is used up.
+    fn shed(&mut self) {
+        self.charged_bytes = 0;
+        if !self.budget.has_room() {
+            let queues = self.watchers.values().flat_map(Audience::queues);
+            let behind = queues.map(|queue| (queue.backlog_bytes_behind(self.floor), queue));
+            Backlog::shed(&self.budget, behind, |queue| queue.mark_lost());
+        }
     }
 
     /// Makes all watchers resync, because the state jumped to `revision` without events. Call it under the state's
@@ -313,7 +267,7 @@ impl EventHub {
         self.aged = EventId::default();
         self.bytes = 0;
         self.floor = floor_at(revision);
-        (self.pinned_bytes, self.swept) = (0, EventId::default());
+        self.key_indexes.clear();
         self.removals = Removals::after(self.floor);
         self.watchers.values_mut().for_each(Audience::reset);
     }
@@ -340,32 +294,49 @@ impl EventHub {
 
     /// Returns the events of a primitive after `after`, or `None` if the ring may have dropped some.
     fn since(
-        &self,
+        &mut self,
         of: &Primitive,
         scope: &WatchScope,
         after: EventId,
         machine: &Machine,
-    ) -> Option<VecDeque<WatchItem>> {
+    ) -> Option<Vec<Arc<EncodedEvent>>> {
         // The ring does not say whose member has left, so a sidecar resumes with its small view, unless this replica
         // has yet to create the group.
         if matches!(scope, WatchScope::Sidecar(_)) {
-            return (machine.revision() < after.revision && !machine.contains(of)).then(VecDeque::new);
+            return (machine.revision() < after.revision && !machine.contains(of)).then(Vec::new);
         }
 
         let may_roll_back = self.may_roll_back || machine.recoveries() > 0;
         if after < self.floor && (may_roll_back || !self.is_unchanged(of, scope, after, machine)) {
             return None;
         }
-        let is_seen = |event: &Arc<EncodedEvent>| event.id < after || event.id == after && !is_on(Mutant::ReplayEvent);
-        let from = self.ring.partition_point(is_seen);
+        let is_new = |id: &EventId| *id > after || *id == after && is_on(Mutant::ReplayEvent);
+        let mut from = self.ring.partition_point(|event| !is_new(&event.id));
+
+        let mut events = Vec::new();
         // A quiet watch has the position of its last event, however many others have followed.
-        let is_long = self.ring.len() - from > SCANNED_EVENTS_MAX && !may_roll_back;
-        let is_quiet =
-            is_long && matches!(scope, WatchScope::Prefix(_)) && self.is_unchanged(of, scope, after, machine);
-        // The revisions of entries do not tell the events of one revision apart.
-        let later = self.ring.range(from..).take_while(|event| !is_quiet || event.id.revision == after.revision);
-        let events = later.filter(|event| event.primitive == *of && scope.may_include(event));
-        Some(events.cloned().map(WatchItem::Event).collect())
+        if let WatchScope::Prefix(prefix) = scope
+            && self.ring.len() - from > SCANNED_EVENTS_MAX
+        {
+            let index = self.key_index(of);
+            let (ids, up_to) = (index.find(prefix), index.up_to);
+            let position = |id| self.ring.binary_search_by_key(&id, |event| event.id).ok();
+            events.extend(ids.into_iter().filter(is_new).filter_map(position).map(|at| Arc::clone(&self.ring[at])));
+            from = from.max(self.ring.partition_point(|event| event.id <= up_to));
+        }
+        events.extend(self.ring.range(from..).filter(|it| it.primitive == *of && scope.may_include(it)).cloned());
+        Some(events)
+    }
+
+    /// Returns an index of a map that lacks only the newest events of the ring.
+    fn key_index(&mut self, map: &Primitive) -> &KeyIndex {
+        let lacking = |index: &KeyIndex| self.ring.len() - self.ring.partition_point(|event| event.id <= index.up_to);
+        if self.key_indexes.get(map).is_none_or(|index| lacking(index) > EVENTS_KEPT / 8) {
+            let newest = self.ring.back().map_or(self.floor, |newest| newest.id);
+            let events = self.ring.iter().filter(|event| event.primitive == *map);
+            self.key_indexes.insert(map.clone(), KeyIndex::new(events, newest));
+        }
+        &self.key_indexes[map]
     }
 
     /// Returns whether a scope is known to have had no event after `after`, whatever the ring has dropped.
@@ -395,17 +366,20 @@ impl EventHub {
     ) -> (u64, Arc<Queue>) {
         self.watchers.entry(of.clone()).or_default();
         let resumed = after.and_then(|after| Some((after, self.since(of, scope, after, machine)?)));
-        let (after, items) = match (resumed, after) {
-            (Some((after, items)), _) => (after, items),
+        let mut inner = QueueInner { closed: self.closed, ..QueueInner::default() };
+        match (resumed, after) {
+            (Some((after, events)), _) => {
+                inner.after = after;
+                inner.lost = !events.iter().all(|event| inner.backlog.push(event, &self.budget));
+            }
             (None, None) => {
                 let first = self.view(of, scope, machine).map_or(WatchItem::Resync(None), WatchItem::Snapshot);
-                (EventId::default(), VecDeque::from([first]))
+                inner.view = Some(Box::new(first));
             }
-            (None, Some(_)) => (EventId::default(), VecDeque::from([WatchItem::Resync(self.view(of, scope, machine))])),
-        };
-        let items_max = items.len() + WATCHER_QUEUE_MAX;
-        let inner = QueueInner { items, items_max, bytes: 0, after, lost: false, closed: self.closed };
-        let queue = Arc::new(Queue { inner: Mutex::new(inner), wake: Notify::new() });
+            (None, Some(_)) => inner.view = Some(Box::new(WatchItem::Resync(self.view(of, scope, machine)))),
+        }
+
+        let queue = Arc::new(Queue { inner: Mutex::new(inner), budget: self.budget.clone(), wake: Notify::new() });
         let id = self.next_watcher;
         self.next_watcher += 1;
         self.watchers.entry(of.clone()).or_default().add(scope, id, queue.clone());
@@ -435,43 +409,74 @@ mod tests {
 
     use super::*;
 
+    fn deletion(revision: u64, map: &Primitive, key: &Arc<str>) -> Event {
+        let id = EventId { revision: Revision(revision), ..EventId::default() };
+        Event { id, primitive: map.clone(), kind: EventKind::Map(MapEvent::Deleted { key: key.clone() }) }
+    }
+
     #[test]
-    fn stalled_watchers_of_many_maps_share_one_bound() {
-        const EVENT_BYTES: usize = WATCHER_QUEUE_BYTES_MAX / 4;
-        let (mut hub, key) = (EventHub::new(None), Arc::<str>::from("k".repeat(EVENT_BYTES)));
+    fn stalled_watchers_of_many_maps_share_one_budget() {
+        const EVENT_BYTES: usize = 1 << 20;
+        let budget = Budget::new(8 * EVENT_BYTES);
+        let (mut hub, key) = (EventHub::new(None, budget.clone()), Arc::<str>::from("k".repeat(EVENT_BYTES)));
         let stall = |revision| {
-            let primitive = Primitive::from(&MapName::from(format!("map-{revision}").as_str()));
-            let (_, queue) = hub.register(&primitive, &WatchScope::Whole, None, &Machine::new(0));
-            let id = EventId { revision: Revision(revision), ..EventId::default() };
-            hub.publish(vec![Event { id, primitive, kind: EventKind::Map(MapEvent::Deleted { key: key.clone() }) }]);
+            let map = Primitive::from(&MapName::from(format!("map-{revision}").as_str()));
+            let (_, queue) = hub.register(&map, &WatchScope::Whole, None, &Machine::new(0));
+            hub.publish(vec![deletion(revision, &map, &key)]);
             queue
         };
         let queues: Vec<_> = (1..=200).map(stall).collect();
 
         let kept = queues.iter().filter(|queue| !matches!(queue.pop(), WatchQueueItem::Lost)).count();
-        assert!(2 * kept * EVENT_BYTES <= EVENTS_BYTES_MAX + WATCHER_QUEUES_BYTES_MAX, "{kept} events are kept");
+        assert!(2 * kept * EVENT_BYTES <= EVENTS_BYTES_MAX + budget.size(), "{kept} events are kept");
         assert!(matches!(queues[199].pop(), WatchQueueItem::Item(WatchItem::Event(_))));
+        drop((queues, hub));
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn a_prefix_watch_resumes_with_the_events_that_a_scan_of_the_ring_finds() {
+        let maps = ["m", "other"].map(|name| Primitive::from(&MapName::from(name)));
+        let (mut hub, machine) = (EventHub::new(None, Budget::default()), Machine::new(0));
+        for revision in 1..=3 * EVENTS_KEPT as u64 {
+            let mut event =
+                deletion(revision, &maps[revision as usize % 2], &(revision * 7_919 % 1_000).to_string().into());
+            if revision % 1_000 == 0 {
+                event.kind = EventKind::Map(MapEvent::Dropped);
+            }
+            hub.publish(vec![event]);
+
+            if revision % 97 == 0 {
+                let scope = WatchScope::of_prefix(&(revision % 30).to_string());
+                let after = hub.ring[revision as usize * 31 % hub.ring.len()].id;
+                let concerns =
+                    |it: &&Arc<EncodedEvent>| it.id > after && it.primitive == maps[0] && scope.may_include(it);
+                let expected: Vec<_> = hub.ring.iter().filter(concerns).cloned().collect();
+                assert_eq!(hub.since(&maps[0], &scope, after, &machine), Some(expected));
+            }
+        }
+        assert!(hub.key_indexes.contains_key(&maps[0]));
     }
 
     #[test]
     fn a_quiet_partition_keeps_only_its_newest_events_and_older_watches_resync() {
-        let (mut hub, group) = (EventHub::new(None), Primitive::from(&GroupName::from("workers")));
+        let (mut hub, group) = (EventHub::new(None, Budget::default()), Primitive::from(&GroupName::from("workers")));
         let id = |revision| EventId { revision: Revision(revision as u64), ..EventId::default() };
         let event = |revision| Event {
             id: id(revision),
             primitive: group.clone(),
             kind: EventKind::Group(GroupEvent::Deleted),
         };
-        let missed = |hub: &EventHub, after| {
+        let missed = |hub: &mut EventHub, after| {
             hub.since(&group, &WatchScope::Whole, id(after), &Machine::new(0)).map(|events| events.len())
         };
         hub.publish((1..=EVENTS_KEPT).map(event).collect());
 
         hub.drop_aged();
-        assert_eq!(missed(&hub, 1), Some(EVENTS_KEPT - 1));
+        assert_eq!(missed(&mut hub, 1), Some(EVENTS_KEPT - 1));
 
         hub.drop_aged();
-        assert_eq!(missed(&hub, 1), None);
-        assert_eq!(missed(&hub, EVENTS_KEPT - AGED_EVENTS_KEPT), Some(AGED_EVENTS_KEPT));
+        assert_eq!(missed(&mut hub, 1), None);
+        assert_eq!(missed(&mut hub, EVENTS_KEPT - AGED_EVENTS_KEPT), Some(AGED_EVENTS_KEPT));
     }
 }

@@ -63,7 +63,7 @@ pub use capacity::Capacity;
 pub use configuration_manager::ConfigurationManager;
 pub use elections::election_causes;
 pub use error::{Error, ProposeError};
-pub use event_hub::{EncodedEvent, WatchItem};
+pub use event_hub::{Backlog, EncodedEvent, Encoding, WatchItem};
 pub use key::{generation_of, storage_key};
 pub use options::{InitialState, MemoryOptions, Options, SNAPSHOT_ENTRIES};
 pub use partition::{MemoryQuota, Partition, Read, ReadKind};

@@ -188,8 +188,8 @@ impl Replica {
             meter,
             group,
             node,
+            hub: Mutex::new(EventHub::new(from_snapshot, env.budgets.events.clone())),
             env,
-            hub: Mutex::new(EventHub::new(from_snapshot)),
             views: Mutex::default(),
             applied: watch::Sender::new(state.applied()),
             state: RwLock::new(state),
@@ -327,7 +327,7 @@ impl Replica {
             loop {
                 replica.with_state_and_hub(|state, hub| {
                     replica.meter.measure(&state.machine);
-                    hub.limit_bytes(capacity.history_bytes());
+                    hub.tidy(capacity.history_bytes());
                     let (now_ms, room) = (replica.env.clock.monotonic_ms(), capacity.room_for_views(pinned_bytes));
                     let bytes = replica.views().trim(&state.machine, now_ms, room);
                     capacity.count_views(std::mem::replace(&mut pinned_bytes, bytes), bytes);

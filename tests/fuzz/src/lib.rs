@@ -98,6 +98,7 @@ pub fn inert_env(disk: &MemDisk) -> Env {
         spawn: Arc::new(Inert),
         latencies: Arc::default(),
         majority_clock: Arc::default(),
+        budgets: Arc::default(),
         causes: Arc::default(),
     }
 }

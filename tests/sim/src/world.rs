@@ -42,6 +42,7 @@ pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, networ
         network: Arc::new(network),
         latencies: Arc::default(),
         majority_clock: Arc::default(),
+        budgets: Arc::default(),
         causes: Arc::default(),
     }
 }

@@ -121,8 +121,11 @@ impl Messages {
     /// Creates an instance without receivers.
     pub fn new(parts: MessagesParts) -> Self {
         let state = ReceiverTable::new(parts.run);
-        let [sent, sent_bytes] = [MESSAGES_SENT_MAX, MESSAGES_SENT_BYTES_MAX].map(Semaphore::new);
-        let [incoming, unread_bytes] = [MESSAGES_RECEIVED_MAX, MESSAGES_BYTES_MAX].map(Semaphore::new).map(Arc::new);
+        // Messages leave half of the budget to their replies, which are requests too.
+        let budget_bytes = parts.env.budgets.requests.size();
+        let [sent, sent_bytes] = [MESSAGES_SENT_MAX, MESSAGES_SENT_BYTES_MAX.min(budget_bytes / 2)].map(Semaphore::new);
+        let [incoming, unread_bytes] =
+            [MESSAGES_RECEIVED_MAX, MESSAGES_BYTES_MAX.min(budget_bytes)].map(Semaphore::new).map(Arc::new);
         let (state, turns, relays) = (Mutex::new(state), Mutex::default(), Mutex::default());
         Self(OpaqueArc::new(Inner { parts, sent, sent_bytes, incoming, unread_bytes, state, turns, relays }))
     }

@@ -1,4 +1,5 @@
-//! Keeps incoming connections from the file descriptors that the log and the outgoing connections need.
+//! Keeps incoming connections from the file descriptors that the log and the outgoing connections need, and those of
+//! applications within their memory.
 
 use std::time::Duration;
 
@@ -30,6 +31,15 @@ impl Callers {
 
     /// Waits until one more of their connections may be accepted. It waits in the listener's backlog meanwhile.
     pub async fn wait_for_room(self, env: &Env) {
+        let open = &env.budgets.open;
+        if matches!(self, Self::Applications) && !open.has_room() {
+            tracing::warn!(
+                mib = open.size() >> 20,
+                "connections and watches fill their memory, further connections wait"
+            );
+            open.room().await;
+        }
+
         let exhausted = || env.network.descriptors().filter(|it| it.lowest_free + self.spare(it.limit) >= it.limit);
         let Some(descriptors) = exhausted() else { return };
 

@@ -6,6 +6,12 @@ pub const PEER_MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const LINK_QUEUE_MAX: usize = 16 * 1024;
 /// Bytes queued for one peer.
 pub const LINK_QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of answers that are queued for one peer. Its other calls pause meanwhile.
+pub const LINK_ANSWERS_BYTES_MAX: usize = 1024 * 1024;
+/// How long a link answers calls before other tasks run.
+pub const LINK_TURN: std::time::Duration = std::time::Duration::from_millis(1);
+/// One connection's part of the budget for answers to other sidecars. So a slow pod holds up only itself.
+pub const CALLER_ANSWERS_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Frames in one message on a link.
 pub const LINK_BATCH_MAX: usize = 256;
 /// Bytes after which a message on a link takes no more frames. It bounds the wait of the frames behind it.
@@ -174,9 +180,30 @@ pub const AUDIT_LINES_MAX: usize = 50;
 pub const AUDIT_BUDGETS_MAX: usize = 128;
 /// The length of a field in an audit line. A denied call has not been validated.
 pub const AUDIT_FIELD_BYTES_MAX: usize = 1_024;
-/// Bytes of the watched entries that a sidecar without a replica keeps for later watchers. Beyond that, each downloads
-/// its own snapshot.
+/// Bytes of the watched entries that a sidecar without a replica keeps for later watchers, within the size of its budget for
+/// views. Beyond that, each downloads its own snapshot.
 pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Bytes of the entries in one chunk of a view between sidecars. Only a chunk of one may exceed it.
+pub const VIEW_CHUNK_BYTES_MAX: usize = 256 * 1024;
+/// What a view that is passed on in parts counts against its budget: its stream's window, and the parts on their way.
+pub const PACED_VIEW_BYTES: usize = 2 * 1024 * 1024;
+/// How long such a view waits for its watcher to read the next part. The replica keeps the view's entries meanwhile.
+pub const PACED_VIEW_IDLE_MS_MAX: u64 = 30_000;
+/// Watches of maps that a sidecar opens at once at other members. Those of groups, locks and queues have as many turns of
+/// their own.
+pub const WATCH_OPENS_MAX: usize = 64;
+/// How long a watch or an answer may go unread while others wait for its memory.
+pub const STALLED_READER_MS: u64 = 2_000;
+/// The memory that an application's connection counts.
+pub const CONNECTION_BYTES: usize = 32 * 1024;
+/// The memory that a stream of operations counts, which is mostly its window.
+pub const OPERATIONS_STREAM_BYTES: usize = 256 * 1024;
+/// The memory that a watch, a wait or another open call of an application counts.
+pub const OPEN_CALL_BYTES: usize = 8 * 1024;
+/// The memory that a member counts for a watch of another sidecar.
+pub const SERVED_WATCH_BYTES: usize = 4 * 1024;
+/// The watches that a member serves to each sidecar however short of memory it is.
+pub const ASSURED_WATCHES: usize = 64;
 /// How long a drain may take.
 pub const DRAIN_MS_MAX: u64 = 20_000;
 /// Application requests in flight. A stream stops counting once it has started.
@@ -206,12 +233,10 @@ pub const STREAM_WINDOW_BYTES: usize = 4 * 1024 * 1024;
 pub const PARTITION_BATCH_MAX: usize = 256;
 /// Bytes of the values in such a batch. Only a batch of one may exceed it.
 pub const PARTITION_BATCH_BYTES_MAX: usize = 256 * 1024;
-/// Events that a stream takes from one watch at once.
+/// Events that a stream takes from one watch at once. It takes none after a large one.
 pub const EVENTS_AT_ONCE: usize = 16;
 /// Operations in flight on all streams.
 pub const OPERATIONS_MAX: usize = 8_192;
-/// Bytes of the values of all those operations.
-pub const OPERATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of one message of operations or of results.
 pub const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes at which a message of results is sent, so that it stays below [`BATCH_BYTES_MAX`].
@@ -293,7 +318,7 @@ pub const MARK_READ_BATCH_MS: u64 = 50;
 
 /// Messages that local applications have in flight. It is below [`REQUESTS_MAX`] because replies are requests too.
 pub const MESSAGES_SENT_MAX: usize = 512;
-/// Bytes of those messages. They never fill a link's queue.
+/// Bytes of those messages, within half the budget for requests. They never fill a link's queue.
 pub const MESSAGES_SENT_BYTES_MAX: usize = LINK_QUEUE_BYTES_MAX / 4;
 /// Messages that await replies of local applications. It is far below [`LINK_CALLS_MAX`], so other calls continue.
 pub const MESSAGES_RECEIVED_MAX: usize = 2_048;
@@ -301,7 +326,7 @@ pub const MESSAGES_RECEIVED_MAX: usize = 2_048;
 pub const RELAYS_KEPT: usize = 1_000;
 /// Messages that await the replies of one receiver.
 pub const MESSAGES_QUEUED_MAX: usize = 512;
-/// Bytes of all messages that no receiver has taken yet.
+/// Bytes of all messages that no receiver has taken yet, within the size of the budget for requests.
 pub const MESSAGES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Groups that one member reports in its metrics. Applications choose the names, and each costs Prometheus four series.

@@ -84,6 +84,7 @@ pub(super) async fn assemble(
         true => Capacity::unmonitored(),
         false => Capacity::start(&env, ticker.clone(), store.as_ref().map(|store| store.log.clone())),
     };
+    capacity.refresh(&env);
     let own = LocalMember {
         run,
         versions,

@@ -8,23 +8,22 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use coterie_core::command::{Command, Envelope, GroupView, Query, QueryResult, RegistryOp, Reply};
+use coterie_core::command::{Command, Envelope, Query, RegistryOp, Reply};
 use coterie_core::machine::{Machine, Ownership};
 use coterie_core::placement::zone;
-use coterie_core::routing::{primitive_of_command, primitive_of_query};
+use coterie_core::routing::primitive_of_command;
 use coterie_core::{
-    ErrorCode, EventId, GroupName, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
+    ErrorCode, EventId, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
 };
 use coterie_env::{Env, OpaqueArc};
 use coterie_mutants::{Point, rarely};
-use coterie_replication::{Partition, Read, ReadKind};
+use coterie_replication::ReadKind;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::audit::AuditLog;
 use crate::base::deadline::Deadline;
 use crate::base::lineage::{self, Lineage};
 use crate::base::partitions::Partitions;
-use crate::base::rejections::unexpected_reply;
 use crate::base::retry::{Backoff, is_transient, may_be_stale_request_id};
 use crate::base::traces::Tracer;
 use crate::routing::cluster_view::ClusterView;
@@ -34,11 +33,13 @@ use crate::transport::client::Peers;
 
 mod audit;
 mod generations;
+mod group_turns;
 mod ids;
 pub mod listing;
 mod locations;
 mod lock_placement;
 mod names;
+mod reads;
 mod record_cache;
 mod route;
 mod unrecorded;
@@ -48,7 +49,6 @@ mod writes;
 use generations::RouteGeneration;
 use ids::RequestIdGenerator;
 use record_cache::RecordCache;
-use route::AttemptTarget;
 
 /// The delay that the simulator injects into late responses.
 const LATE: Duration = Duration::from_millis(500);
@@ -70,6 +70,7 @@ pub(super) struct Inner {
     tracer: Tracer,
     audit_log: AuditLog,
     records: Mutex<RecordCache>,
+    group_turns: group_turns::GroupTurns,
 }
 
 /// The partition groups that the configuration file declares.
@@ -101,6 +102,7 @@ impl Router {
         let audit_log = AuditLog::new(env);
         let env = env.clone();
         Self(OpaqueArc::new(Inner {
+            group_turns: Default::default(),
             env,
             own,
             ids,
@@ -173,9 +175,20 @@ impl Router {
         command: Command,
         deadline: Deadline,
     ) -> Result<(Revision, Reply), Rejection> {
+        let turn = match group_turns::viewed_group(&command) {
+            Some(group) => Some(
+                Box::pin(self.0.group_turns.take((partition.clone(), group.clone()), &self.0.env, deadline)).await?,
+            ),
+            None => None,
+        };
+
         let requests = vec![Envelope { request, command }];
         let mut answers = Box::pin(self.write_all(partition, requests, deadline)).await;
-        answers.pop().expect("one result for each request")
+        let (revision, reply) = answers.pop().expect("one result for each request")?;
+        if let Some(turn) = turn {
+            turn.finish(&reply);
+        }
+        Ok((revision, reply))
     }
 
     /// Retries a write under one ID while it fails transiently. Returns `None` if the process stops first.
@@ -238,56 +251,6 @@ impl Router {
             tokio::time::sleep(LATE).await;
         }
         answers.into_iter().map(|answer| answer.and_then(|(revision, outcome)| Ok((revision, outcome?)))).collect()
-    }
-
-    /// Reads from a partition.
-    pub async fn read(
-        &self,
-        partition: &PartitionId,
-        query: Query,
-        kind: ReadKind,
-        deadline: Deadline,
-    ) -> Result<Read, Rejection> {
-        if kind == ReadKind::Stale
-            && let Some(read) = self.read_locally(partition, &query)
-        {
-            return read;
-        }
-        let mut answers = Box::pin(self.read_all(partition, vec![query], kind, deadline)).await;
-        answers.pop().expect("one result for each query")
-    }
-
-    /// Runs a stale read on the local replica. Returns `None` without one that has caught up.
-    pub fn read_locally(&self, partition: &PartitionId, query: &Query) -> Option<Result<Read, Rejection>> {
-        self.0.partitions.get(partition).filter(Partition::has_caught_up).map(|local| local.read_stale(query))
-    }
-
-    /// Reads a group linearizably. Returns `None` if it does not exist.
-    pub async fn read_group(&self, partition: &PartitionId, group: &GroupName) -> Result<Option<GroupView>, Rejection> {
-        let (query, deadline) = (Query::Group(group.clone()), Deadline::for_request(&self.0.env));
-        match self.read(partition, query, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {
-            Ok(QueryResult::Group(view)) => Ok(Some(*view)),
-            Ok(_) => Err(unexpected_reply("reading a group")),
-            Err(rejection) if rejection.code == ErrorCode::GroupUnknown => Ok(None),
-            Err(rejection) => Err(rejection),
-        }
-    }
-
-    /// Reads a batch from a partition. Returns one result for each query, in order.
-    pub async fn read_all(
-        &self,
-        partition: &PartitionId,
-        queries: Vec<Query>,
-        kind: ReadKind,
-        deadline: Deadline,
-    ) -> Vec<Result<Read, Rejection>> {
-        let route = RouteGeneration::default();
-        self.route_all(partition, deadline, queries.len(), |member, budget, pending| {
-            let queries: Vec<_> = pending.iter().map(|index| queries[*index].clone()).collect();
-            let generation = self.name_generation(&route, partition, queries.iter().filter_map(primitive_of_query))?;
-            Ok(self.try_reads(AttemptTarget { partition, generation, member }, queries, kind, budget, deadline.span()))
-        })
-        .await
     }
 
     /// Returns a partition's current lineage.

@@ -23,6 +23,7 @@ use crate::base::session_state::SessionState;
 use crate::routing::router::Router;
 pub use crate::routing::watch_sources::frames::PeerWatchFrame;
 use crate::routing::watch_sources::inbox::{SourceEnd, SourceUpdate};
+pub use crate::routing::watch_sources::incoming_view::ViewRest;
 use crate::routing::watch_sources::remote::{Subscription, WatchSubject};
 use crate::routing::watch_sources::replica::{ReplicaUpdate, ReplicaWatch, ReplicaWatches, check_exists};
 
@@ -110,6 +111,8 @@ pub struct Watch {
     backoff_ms: u64,
     /// When the view counts as stale, unless a replica has accepted the watch by then.
     stale_at: Option<Instant>,
+    /// Whether the next view must come in parts.
+    is_view_large: bool,
     outlasts_denials: bool,
     /// The denial that has ended the watch.
     denial: Option<Box<Rejection>>,
@@ -126,7 +129,7 @@ enum GapReport {
 
 impl Router {
     /// Watches a primitive, once a replica has accepted that. Fails with `group_unknown` if there is no such group and
-    /// `after` is `None`, and with `forbidden`.
+    /// `after` is `None`, with `forbidden`, and with `limit_reached`.
     pub async fn watch(
         &self,
         partition: &PartitionId,
@@ -138,7 +141,9 @@ impl Router {
         let deadline = Deadline::for_request(&self.0.env);
         while !deadline.passed(&self.0.env) {
             match watch.read_source().await {
-                SourceUpdate::Ended(SourceEnd::GroupUnknown(rejection) | SourceEnd::Denied(rejection)) => {
+                SourceUpdate::Ended(
+                    SourceEnd::GroupUnknown(rejection) | SourceEnd::Denied(rejection) | SourceEnd::Refused(rejection),
+                ) => {
                     return Err(rejection);
                 }
                 SourceUpdate::Ended(_) => watch.disconnect(),
@@ -170,6 +175,7 @@ impl Router {
             connected_at: Instant::now(),
             backoff_ms: BACKOFF_MS_MIN,
             stale_at: None,
+            is_view_large: false,
             outlasts_denials: false,
             denial: None,
         }
@@ -233,7 +239,7 @@ impl Watch {
                     let state = if is_stale { SessionState::Suspended } else { SessionState::Live };
                     return Some(WatchUpdate::Connection(state));
                 }
-                SourceUpdate::Ended(SourceEnd::Disconnected) => self.disconnect(),
+                SourceUpdate::Ended(SourceEnd::Disconnected | SourceEnd::Refused(_)) => self.disconnect(),
                 SourceUpdate::Ended(SourceEnd::Denied(rejection)) => {
                     self.disconnect();
                     if !self.outlasts_denials {
@@ -248,6 +254,12 @@ impl Watch {
                 SourceUpdate::Ended(SourceEnd::Overflowed) => {
                     (self.gap, self.source) = (GapReport::Resync, WatchSource::None(None));
                 }
+                SourceUpdate::Ended(SourceEnd::LargeView) => {
+                    (self.is_view_large, self.source) = (true, WatchSource::None(None));
+                    if self.after.is_some() {
+                        self.gap = GapReport::Resync;
+                    }
+                }
                 SourceUpdate::Ended(SourceEnd::GroupUnknown(_)) => {
                     self.disconnect();
                     match self.gap {
@@ -259,6 +271,18 @@ impl Watch {
                 }
             }
         }
+    }
+
+    /// Takes what belongs to the view of a map that was just returned. Without its parts, a view from another sidecar may
+    /// have only its first entries.
+    pub fn take_view_rest(&self) -> Option<ViewRest> {
+        let WatchSource::Remote(subscription) = &self.source else { return None };
+        subscription.take_view_rest()
+    }
+
+    /// Returns whether the watch waits for the memory to receive its view.
+    pub fn awaits_room(&self) -> bool {
+        self.is_view_large
     }
 
     /// Moves a watch of the whole to the partition's leader, unless it reads a local replica. It loses no event.
@@ -297,6 +321,7 @@ impl Watch {
 
     /// Moves the position past an item. Turns the first view after a gap into a resync.
     fn advance(&mut self, item: WatchItem) -> WatchUpdate {
+        self.is_view_large = false;
         match &item {
             WatchItem::Snapshot(view) | WatchItem::Resync(Some(view)) => self.after = Some(view.resume_after()),
             WatchItem::Event(event) => self.after = Some(event.id),
@@ -388,6 +413,11 @@ impl Watch {
             generation: self.generation,
             fork_id: router.peers.fork().wire_id(),
         };
-        router.remote_watches.subscribe(subject, after).map(WatchSource::Remote).ok_or(SourceEnd::Disconnected)
+        let is_paced = self.is_view_large && after.is_none();
+        router
+            .remote_watches
+            .subscribe(subject, after, is_paced)
+            .map(WatchSource::Remote)
+            .ok_or(SourceEnd::Disconnected)
     }
 }

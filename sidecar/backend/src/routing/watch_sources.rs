@@ -6,8 +6,9 @@
 //! ```
 //! At rest no frame is sent, and no timer runs for a watch.
 
-pub(super) mod frames;
+pub(crate) mod frames;
 pub(super) mod inbox;
+pub(crate) mod incoming_view;
 mod map_copy;
 pub(super) mod remote;
 pub(crate) mod replica;

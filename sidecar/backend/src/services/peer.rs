@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::http;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use tower::util::MapResponseLayer;
 
@@ -41,8 +42,8 @@ use crate::transport::client::from_wire;
 use crate::transport::client::tunnel;
 use crate::transport::connection::{Caller, accept};
 use crate::transport::fork::Fork;
-use crate::transport::link::failures::{failure, not_delivered, not_proposed, not_queried};
-use crate::transport::link::server::{self, AppendHandler, LinkHandler, Responses};
+use crate::transport::link::failures::{failure, not_delivered, not_proposed};
+use crate::transport::link::server::{AppendHandler, LinkHandler};
 use crate::transport::tls::Tls;
 
 mod gate;
@@ -50,6 +51,7 @@ mod keep_alives;
 mod proposals;
 mod queries;
 pub(crate) mod reverse_links;
+mod streams;
 mod watches;
 mod withdrawals;
 
@@ -71,7 +73,8 @@ pub(crate) async fn serve(
     let plaintext = context.config().security == coterie_core::config::Security::PlaintextAnywhere;
     env.spawn.spawn("accept", Box::pin(accept(env.clone(), stop.clone(), listener, tls, plaintext, connections)));
     context.peers().spawn_until_stop("withdrawals", Box::pin(service.withdrawals.clone().run(context.clone())));
-    let peers = PeerServer::new(PeerGate::new(service))
+    let gate = Arc::new(PeerGate::new(service));
+    let peers = PeerServer::from_arc(Arc::clone(&gate))
         .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
     let admin = AdminServer::new(admin);
@@ -84,9 +87,7 @@ pub(crate) async fn serve(
         .http2_keepalive_timeout(Some(Duration::from_millis(limits::ACCEPTED_KEEP_ALIVE_MS)))
         .http2_max_pending_accept_reset_streams(Some(coterie_core::limits::WATCHES_MAX))
         .layer(MapResponseLayer::new(with_fixed_date))
-        .add_service(peers)
-        .add_service(admin)
-        .add_service(backups)
+        .add_routes(streams::add(Routes::new(peers).add_service(admin).add_service(backups), &gate))
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), stop.cancelled())
         .await
         .map_err(io::Error::other)
@@ -335,10 +336,7 @@ impl LinkHandler for Service {
                 let unknown = || Rejection::new(ErrorCode::Unknown, too_large().message);
                 Some(if is_too_large(&response) { Body::Proposed(not_proposed(count, &unknown())) } else { response })
             }
-            Body::Query(request) => {
-                let response = Body::Queried(Box::pin(self.query_here(by, request)).await);
-                Some(if is_too_large(&response) { Body::Queried(not_queried(&too_large())) } else { response })
-            }
+            Body::Query(request) => Some(Body::Queried(Box::pin(self.query_here(by, request)).await)),
             Body::KeepAlive(request) => Some(Body::KeptAlive(self.keep_alive_all(by, request).await)),
             Body::Message(_) if opening.is_some_and(|opening| !self.context.peers().order().admits(by, opening)) => {
                 let why = "a later message overtook this one when the route changed, nothing was delivered";
@@ -475,36 +473,6 @@ impl Peer for PeerGate {
         Ok(Response::new(tunnel::serve(service.context.peers(), call.into_inner()).await?.map(Ok).boxed()))
     }
 
-    type LinkStream = Responses;
-
-    async fn link(&self, request: Request<Streaming<peer::Frames>>) -> RpcResult<Responses> {
-        let (service, caller) = self.admit(&request, Action::Connect)?;
-        Ok(Response::new(server::serve(service, caller, request.into_inner())))
-    }
-
-    type ReachStream = BoxStream<'static, Result<peer::Frames, Status>>;
-
-    async fn reach(&self, request: Request<Streaming<peer::Frames>>) -> RpcResult<Self::ReachStream> {
-        let (service, caller) = self.admit(&request, Action::Connect)?;
-        let mut answers = request.into_inner();
-        let first = answers.message().await?.and_then(|first| Some((first.opening?, first.frames.into_iter().next()?)));
-        let Some((opening, peer::Frame { id: _, body: Some(Body::Reached(peer::Reached { member })) })) = first else {
-            return Err(Status::invalid_argument(
-                "a reverse link must start with an opening and the name of its sidecar",
-            ));
-        };
-        let theirs = WireVersions::advertised(opening.version, opening.newest);
-        service.context.peers().sender().wire.negotiate(theirs, "the caller").map_err(Status::failed_precondition)?;
-        service.require_own_name(&caller, &member)?;
-        let member = MemberName(member);
-        if service.context.has_address(&member) {
-            return Err(Status::permission_denied(format!("{member} is a member that others dial")));
-        }
-        caller.treat_as_client();
-        let calls = service.context.peers().accept_reverse_link(member, opening.from_run, answers);
-        Ok(Response::new(calls.map(Ok).boxed()))
-    }
-
     type SnapshotStream = BoxStream<'static, Result<peer::RaftAnswer, Status>>;
 
     async fn snapshot(&self, request: Request<Streaming<peer::SnapshotMessage>>) -> RpcResult<Self::SnapshotStream> {
@@ -532,24 +500,6 @@ impl Peer for PeerGate {
             Ok(raft_answer(answer.and_then(checked)))
         });
         Ok(Response::new(answers.boxed()))
-    }
-
-    type WatchStream = watches::WatchFrames;
-
-    async fn watch(&self, request: Request<peer::WatchRequest>) -> RpcResult<Self::WatchStream> {
-        let peer::WatchRequest { partition, key, .. } = request.get_ref();
-        let (service, caller) =
-            self.admit_to(&request, Action::Watch, partition.as_ref(), || key.clone()).map_err(to_status)?;
-
-        let request = request.into_inner();
-        let (id, local) = service
-            .local(request.partition.clone(), None)
-            .map_err(|_| Status::unavailable("no replica of this partition answers here"))?;
-        let frames = watches::serve(&service.context, local, request)?;
-
-        // The caller opens the watch again, and learns the reason then.
-        let withdrawal = service.withdrawals.wait(&service.context, caller, Action::Watch, id.group);
-        Ok(Response::new(frames.take_until(withdrawal).boxed()))
     }
 
     async fn directory(&self, request: Request<peer::DirectoryRequest>) -> RpcResult<peer::DirectoryResponse> {

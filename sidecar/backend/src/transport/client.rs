@@ -23,6 +23,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 use self::dial::Http2Pings;
+use crate::base::grpc_streams::Messages;
 use crate::base::limits;
 use crate::base::versions::WireVersions;
 use crate::transport::address::PeerAddress;
@@ -346,9 +347,9 @@ impl Peers {
         &self,
         member: MemberName,
         run: u64,
-        answers: Streaming<peer::Frames>,
+        answers: Messages<peer::Frames>,
     ) -> impl Stream<Item = peer::Frames> + Send + use<> {
-        let link = Link::new(self.0.fork.clone());
+        let link = self.new_link();
         let calls = link.outbound();
         self.reverse_links().entry(member.clone()).or_default().push((run, link.clone()));
         let peers = self.clone();

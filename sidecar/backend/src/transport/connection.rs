@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coterie_core::certificate::CertificateSubject;
 use coterie_core::tenancy::ClientIdentity;
-use coterie_env::{Env, Listener};
+use coterie_env::{Budget, Budgets, Env, Listener};
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Notify, Semaphore, mpsc};
@@ -36,6 +36,10 @@ pub struct Caller {
     pub open: Arc<AtomicBool>,
     /// Its IP address.
     pub from: Option<IpAddr>,
+    /// Its part of the budget for answers.
+    pub(crate) answers: Budget,
+    /// The watches that it is always served, as a part of the budget for what is open.
+    pub(crate) watches: Budget,
     certificate: Option<Arc<PeerCertificate>>,
     takes_turns: Arc<AtomicBool>,
     pub(super) receipt_due: Arc<Notify>,
@@ -213,9 +217,12 @@ pub(crate) async fn accept(
             () = stop.cancelled() => return,
         };
         let (tls, connections, turns) = (tls.clone(), connections.clone(), Arc::clone(&turns));
+        let budgets = Arc::clone(&env.budgets);
         let handshake = async move {
             let limit = Duration::from_millis(limits::HANDSHAKE_MS_MAX);
-            match tokio::time::timeout(limit, handshake(stream, from, tls.as_deref(), plaintext, &turns)).await {
+            match tokio::time::timeout(limit, handshake(stream, from, tls.as_deref(), plaintext, &turns, &budgets))
+                .await
+            {
                 // A full queue applies backpressure. A closed one means that the process stops.
                 Ok(Ok(connection)) => drop(connections.send(Ok(connection)).await),
                 Ok(Err(error)) => tracing::debug!(%from, %error, "peer handshake failed"),
@@ -233,6 +240,7 @@ async fn handshake(
     tls: Option<&Tls>,
     plaintext: bool,
     turns: &Arc<Turns>,
+    budgets: &Budgets,
 ) -> io::Result<Connection> {
     let from = from.ip().to_canonical();
     // Until its certificate is known, a caller may be one of a fleet.
@@ -240,7 +248,18 @@ async fn handshake(
     let stream = Box::new(turns.pace(stream, Arc::clone(&takes_turns)));
     let caller = |roles: Roles, certificate| {
         takes_turns.store(!roles.member, Ordering::Relaxed);
-        Caller { roles, open, from: Some(from), certificate, takes_turns, receipt_due: Arc::default() }
+        let answers = budgets.peer_answers.part(limits::CALLER_ANSWERS_BYTES_MAX);
+        let watches = budgets.open.part(limits::ASSURED_WATCHES * limits::SERVED_WATCH_BYTES);
+        Caller {
+            roles,
+            open,
+            from: Some(from),
+            answers,
+            watches,
+            certificate,
+            takes_turns,
+            receipt_due: Arc::default(),
+        }
     };
 
     let Some(tls) = tls else {

@@ -33,3 +33,8 @@ pub mod tls;
 mod turns;
 
 pub use link::client::CallError;
+
+/// The paths of the peer service's streams that last. See [`crate::base::grpc_streams`].
+pub(crate) const LINK_PATH: &str = "/coterie.peer.v1.Peer/Link";
+pub(crate) const REACH_PATH: &str = "/coterie.peer.v1.Peer/Reach";
+pub(crate) const WATCH_PATH: &str = "/coterie.peer.v1.Peer/Watch";

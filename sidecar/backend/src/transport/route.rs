@@ -36,6 +36,8 @@ pub(super) struct Route {
 /// A connection that opens when it is first used, and the link on it.
 pub(super) struct PeerConnection {
     pub(super) client: PeerClient<Channel>,
+    /// The same connection, for the streams that last.
+    pub(super) channel: Channel,
     pub(super) link: Link,
     pub(super) monitor: Monitor,
 }
@@ -108,7 +110,7 @@ impl Route {
 
     /// Pings the peer, measures the round trip, and asks whether the peer would relay to another member.
     pub(super) async fn ping(&self, relay_to: Option<&MemberName>, limit: Duration) -> PingResult {
-        let PeerConnection { client, monitor, link: _ } = &self.main;
+        let PeerConnection { client, monitor, link: _, channel: _ } = &self.main;
         let request = PingRequest { relay_to: relay_to.map(|member| member.0.clone()).unwrap_or_default() };
         let (was_connected, sent) = (monitor.last_read().is_some(), Instant::now());
         let can_relay = match timeout(limit, client.clone().ping(request)).await {

@@ -10,7 +10,6 @@ use super::lock::{LockEvent, LockView};
 use super::map::{MapEvent, MapView};
 use super::queue::{QueueEvent, QueueView};
 use super::shards::{ShardEvent, ShardsView};
-use crate::heap;
 use crate::ids::{EventId, Primitive, Revision};
 
 /// The state of a primitive at one revision. A watch starts with it.
@@ -64,9 +63,6 @@ pub struct Event {
 impl Event {
     /// Returns the approximate memory that the event retains.
     pub fn memory_bytes(&self) -> usize {
-        // Many short pairs of metadata take fifty times their length.
-        let pair_bytes =
-            |(key, value): (&String, &String)| heap::tree_slot::<(String, String)>() + key.len() + value.len();
         let content = match &self.kind {
             EventKind::Map(MapEvent::Put { key, entry }) => key.len() + entry.value.len(),
             EventKind::Map(MapEvent::Deleted { key }) => key.len(),
@@ -79,17 +75,14 @@ impl Event {
             EventKind::Map(MapEvent::Expired(keys)) => {
                 size_of_val(&keys[..]) + keys.iter().map(|key| key.len()).sum::<usize>()
             }
-            EventKind::Group(GroupEvent::Joined(member) | GroupEvent::Updated(member)) => {
-                member.metadata.iter().map(pair_bytes).sum()
-            }
+            EventKind::Group(GroupEvent::Joined(member) | GroupEvent::Updated(member)) => member.metadata_bytes(),
             EventKind::Queue(
                 QueueEvent::Delivered(delivery)
                 | QueueEvent::DeliveredOnSchedule(delivery, _)
                 | QueueEvent::DeliveredWithDetails(delivery, _),
             ) => delivery.value.len(),
             EventKind::Shards(event) => {
-                let metadata = event.members.iter().flat_map(|member| &member.metadata);
-                let metadata_bytes: usize = metadata.map(pair_bytes).sum();
+                let metadata_bytes: usize = event.members.iter().map(super::MemberView::metadata_bytes).sum();
                 size_of_val(&event.changes[..]) + size_of_val(&event.members[..]) + metadata_bytes
             }
             EventKind::Queue(QueueEvent::Settled { task: _, result }) => result.bytes(),

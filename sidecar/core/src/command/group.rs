@@ -1,6 +1,7 @@
 //! Commands, views and events of groups.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -259,8 +260,8 @@ pub struct MemberView {
     pub session: SessionId,
     /// The sidecar that holds the session.
     pub sidecar: MemberName,
-    /// Application-defined metadata.
-    pub metadata: BTreeMap<String, String>,
+    /// Application-defined metadata, which all views share.
+    pub metadata: Arc<BTreeMap<String, String>>,
     /// Failure domain; empty if unknown.
     pub zone: String,
     /// How its sidecar detects that the application is alive.

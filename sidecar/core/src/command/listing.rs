@@ -83,7 +83,7 @@ impl ListItem {
     pub fn bytes(&self) -> usize {
         let variable = match self {
             Self::Group(group) => {
-                let texts = group.members.iter().flat_map(|member| &member.metadata);
+                let texts = group.members.iter().flat_map(|member| &*member.metadata);
                 let metadata: usize = texts.map(|(key, value)| key.len() + value.len()).sum();
                 metadata + group.members.len() * (OVERHEAD_BYTES + NAME_BYTES_MAX)
             }

@@ -195,6 +195,8 @@ pub enum QueryResult {
     FenceUnrecorded,
     /// A page of a view; `None` if the replica does not have that view.
     ViewPage(Option<Box<ViewPage>>),
+    /// Stands for an answer of about this many bytes, for which the reader had no room. It must ask again.
+    Withheld(usize),
 }
 
 impl QueryResult {

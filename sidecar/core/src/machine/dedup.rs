@@ -448,7 +448,7 @@ fn stored_form(outcome: &Outcome, machine_version: u32) -> Outcome {
             let (id, view) = joined.as_ref();
             let mut stored = view_without_members(view);
             stored.members.extend(view.members.iter().find(|member| member.id == *id).cloned().map(|mut member| {
-                member.metadata.clear();
+                member.metadata = Default::default();
                 member
             }));
             stored.members.shrink_to_fit();

@@ -260,7 +260,7 @@ impl Group {
         validate::metadata(metadata)?;
         self.check_term_not_newer(if_term)?;
         let member = self.member(id)?;
-        member.view.metadata.clone_from(metadata);
+        member.view.metadata = metadata.clone().into();
         let view = member.view.clone();
         self.emit(context, GroupEvent::Updated(view));
         self.report_owner(context, id);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coterie_core::command::{Query, QueryResult};
+use coterie_core::limits::SMALL_ANSWER_BYTES;
 use coterie_core::machine::Machine;
 use coterie_core::{Rejection, Revision};
 use coterie_mutants::{Mutant, is_on};
@@ -39,23 +40,26 @@ pub struct Read<A = QueryResult> {
 impl Partition {
     /// Runs a query.
     pub async fn read(&self, query: &Query, kind: ReadKind, timeout: Duration) -> Result<Read, ProposeError> {
-        let Read { mut answer, revision, stale_ms } = self.read_all(std::slice::from_ref(query), kind, timeout).await?;
+        let Read { mut answer, revision, stale_ms } =
+            self.read_all(std::slice::from_ref(query), kind, timeout, usize::MAX).await?;
         let answer = answer.pop().expect("every query has a result")?;
         Ok(Read { answer, revision, stale_ms })
     }
 
-    /// Runs several queries at one revision, and returns their results in order.
+    /// Runs several queries at one revision, and returns their results in order. The answers that are not small share
+    /// `bytes_max`, and those that do not fit are [withheld](QueryResult::Withheld).
     pub async fn read_all(
         &self,
         queries: &[Query],
         kind: ReadKind,
         timeout: Duration,
+        bytes_max: usize,
     ) -> Result<Read<Vec<Result<QueryResult, Rejection>>>, ProposeError> {
         match kind {
-            ReadKind::Stale => return Ok(self.query_all(queries, self.stale_ms())),
+            ReadKind::Stale => return Ok(self.query_all(queries, bytes_max, self.stale_ms())),
             ReadKind::Leased => {
                 let term_before = self.leading_term();
-                let read = self.query_all(queries, 0);
+                let read = self.query_all(queries, bytes_max, 0);
                 // Check the lease after reading. A process pause before the read is then detected, and one after the
                 // check is harmless.
                 if term_before.is_some_and(|term| with_engine!(self, |engine| engine.holds_lease(term))) {
@@ -65,7 +69,7 @@ impl Partition {
             ReadKind::Linearizable => {}
         }
         self.confirm_leadership(timeout).await?;
-        Ok(self.query_all(queries, 0))
+        Ok(self.query_all(queries, bytes_max, 0))
     }
 
     /// Runs linearizable queries on a Raft follower, at an index that the leader names. Returns `None` if this replica is
@@ -74,8 +78,9 @@ impl Partition {
         &self,
         queries: &[Query],
         timeout: Duration,
+        bytes_max: usize,
     ) -> Option<Read<Vec<Result<QueryResult, Rejection>>>> {
-        self.raft()?.catch_up_with_leader(timeout).await.then(|| self.query_all(queries, 0))
+        self.raft()?.catch_up_with_leader(timeout).await.then(|| self.query_all(queries, bytes_max, 0))
     }
 
     /// Runs a query on the applied state, as a [`ReadKind::Stale`] read.
@@ -94,9 +99,23 @@ impl Partition {
         }
     }
 
-    fn query_all(&self, queries: &[Query], stale_ms: u64) -> Read<Vec<Result<QueryResult, Rejection>>> {
+    fn query_all(
+        &self,
+        queries: &[Query],
+        mut bytes_left: usize,
+        stale_ms: u64,
+    ) -> Read<Vec<Result<QueryResult, Rejection>>> {
+        let mut fit = |answer: QueryResult| match answer.memory_bytes() {
+            ..=SMALL_ANSWER_BYTES => answer,
+            bytes if bytes > bytes_left => QueryResult::Withheld(bytes),
+            bytes => {
+                bytes_left -= bytes;
+                answer
+            }
+        };
+
         let state = self.inner.replica.state();
-        let answer = queries.iter().map(|query| self.answer(&state.machine, query)).collect();
+        let answer = queries.iter().map(|query| self.answer(&state.machine, query).map(&mut fit)).collect();
         Read { answer, revision: state.machine.revision(), stale_ms }
     }
 

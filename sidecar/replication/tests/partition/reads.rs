@@ -22,7 +22,7 @@ async fn at_version(replicas: u64, version: u32) -> (Cluster, u64, Vec<u64>) {
 }
 
 async fn read_as_follower(cluster: &Cluster, node: u64) -> Option<Revision> {
-    cluster.replica(node).read_as_follower(&[Query::Revision], TIMEOUT).await.map(|read| read.revision)
+    cluster.replica(node).read_as_follower(&[Query::Revision], TIMEOUT, 0).await.map(|read| read.revision)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

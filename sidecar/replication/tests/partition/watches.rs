@@ -8,7 +8,7 @@ use coterie_core::command::{
     Command, Condition, EventKind, GroupEvent, GroupOp, GroupView, MapEvent, MapOp, MapView, Presence, PrimitiveView,
     Reply,
 };
-use coterie_core::limits::{EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX};
+use coterie_core::limits::{EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX};
 use coterie_core::{EventId, GroupName, MapName, Primitive, SessionId};
 use coterie_replication::{EncodedEvent, WatchItem, Watcher};
 
@@ -172,22 +172,22 @@ async fn a_watch_with_an_old_resume_point_resyncs_and_continues() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_watcher_resyncs_while_a_fast_one_gets_every_event() {
+async fn a_slow_watcher_gets_its_view_and_more_events_than_the_partition_keeps() {
     let cluster = Cluster::formed(1).await;
-    let session = session(&cluster).await;
-    cluster.commit(join(session, "g")).await;
+    cluster.commit(put(0, 1)).await;
     let replica = cluster.replica(1);
-    let mut slow = replica.watch(&name("g"), None);
-    let mut fast = replica.watch(&name("g"), None);
-    snapshot(&mut fast).await;
-    for _ in 0..WATCHER_QUEUE_MAX + 2 {
-        let (revision, _) = replica.propose(body(None, join(session, "g")), WAIT_TIMEOUT).await.unwrap();
-        assert_eq!(event(&mut fast).await.id.revision, revision);
+    let mut slow = replica.watch(&(&MapName::from("m")).into(), None);
+    let mut revisions = Vec::new();
+    for _ in 0..2 * EVENTS_KEPT / 512 {
+        let writes = (0..512).map(|key| replica.propose(body(None, put(key, 1)), WAIT_TIMEOUT));
+        revisions.extend(futures_util::future::join_all(writes).await.into_iter().map(|it| it.unwrap().0));
     }
-    let view = resync(&mut slow).await;
-    assert_eq!(view.members.len(), WATCHER_QUEUE_MAX + 3);
-    let (revision, _) = cluster.commit(join(session, "g")).await;
-    assert_eq!(event(&mut slow).await.id.revision, revision);
+
+    assert!(matches!(next(&mut slow).await, WatchItem::Snapshot(_)));
+    revisions.sort();
+    for revision in revisions {
+        assert_eq!(event(&mut slow).await.id.revision, revision);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -98,7 +98,7 @@ pub fn member(view: &MemberView, leader: Option<MemberId>) -> v1::Member {
     let MemberView { id, session: _, sidecar, metadata, zone, presence, candidate, joined_ms } = view;
     v1::Member {
         id: id.0,
-        metadata: metadata.clone().into_iter().collect(),
+        metadata: (**metadata).clone().into_iter().collect(),
         zone: zone.clone(),
         presence: match presence {
             Presence::Stream => v1::Presence::Stream.into(),
@@ -285,7 +285,7 @@ mod tests {
                 id: MemberId(7),
                 session: coterie_core::SessionId(2),
                 sidecar: "member-1".into(),
-                metadata: BTreeMap::from([("k".to_owned(), "v".to_owned())]),
+                metadata: BTreeMap::from([("k".to_owned(), "v".to_owned())]).into(),
                 zone: "a".to_owned(),
                 presence: Presence::Probe,
                 candidate: true,

@@ -11,7 +11,7 @@ use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason, Watch
 use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId};
 use coterie_proto::v1;
 use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt as _};
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::convert::{self, Freshness};
@@ -24,6 +24,7 @@ use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
 use crate::routing::watch::{Watch, WatchUpdate};
 use crate::services::api::backend::Backend;
+use crate::services::api::ops::WatchPermit;
 
 /// How long a join stream whose membership has ended waits for the event that reports it.
 const LAST_EVENT_MS_MAX: u64 = 1_000;
@@ -158,7 +159,7 @@ impl GroupFeed {
     }
 
     /// Turns the feed into a stream, which holds `permit` until it is dropped.
-    pub fn into_stream(self, permit: OwnedSemaphorePermit) -> BoxStream<'static, v1::GroupEvent> {
+    pub fn into_stream(self, permit: WatchPermit) -> BoxStream<'static, v1::GroupEvent> {
         stream::unfold((self, permit), |(mut events, permit)| async move {
             events.next().await.map(|positioned| (positioned.event, (events, permit)))
         })
@@ -287,7 +288,7 @@ pub fn gone() -> v1::GroupEvent {
 pub fn self_events(
     backend: &Backend,
     states: impl Stream<Item = SelfState> + Send + 'static,
-    permit: OwnedSemaphorePermit,
+    permit: WatchPermit,
 ) -> BoxStream<'static, v1::GroupEvent> {
     let clock = backend.env.clock.clone();
     let events = states.map(move |state| {
@@ -353,7 +354,7 @@ impl JoinFeed {
     }
 
     /// Turns the feed into a stream, which holds `permit` until it is dropped.
-    pub fn into_stream(self, permit: OwnedSemaphorePermit) -> impl Stream<Item = v1::JoinStreamResponse> + Send {
+    pub fn into_stream(self, permit: WatchPermit) -> impl Stream<Item = v1::JoinStreamResponse> + Send {
         stream::unfold((self, permit), |(mut feed, permit)| async move {
             feed.next().await.map(|message| (message, (feed, permit)))
         })

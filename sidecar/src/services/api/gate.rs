@@ -5,13 +5,17 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::response::Response;
+use coterie_env::Budget;
+use coterie_env::budget::SMALL_BYTES;
 use tower::ServiceExt as _;
 
+use super::error;
 use super::origin::OriginPolicy;
 use super::token::Token;
-use super::{error, grpc};
+use crate::base::metering::{Meter, OnStall};
 
 /// Routes with their checks. Cheap to clone.
 #[derive(Clone)]
@@ -19,12 +23,18 @@ pub struct Gate {
     routes: Router,
     origins: Option<Arc<OriginPolicy>>,
     token: Option<Token>,
+    meter: Meter,
 }
 
 impl Gate {
     /// Returns a gate that lets every request pass.
     pub fn open(routes: Router) -> Self {
-        Self { routes, origins: None, token: None }
+        Self { routes, origins: None, token: None, meter: Meter::default() }
+    }
+
+    /// Charges the responses to a budget.
+    pub(super) fn with_budget(self, answers: Budget) -> Self {
+        Self { meter: Meter::new(answers), ..self }
     }
 
     pub(super) fn with_token(self, token: Option<&str>) -> Self {
@@ -48,12 +58,21 @@ impl Gate {
             Some(response) => response,
             None => {
                 let Ok(response) = self.routes.oneshot(request).await;
-                error::annotate_tonic_error(grpc::first_frame::prepend(response))
+                error::annotate_tonic_error(metered(response, &self.meter))
             }
         };
         if let Some(cors) = cors {
             cors.allow(response.headers_mut());
         }
         response
+    }
+}
+
+/// Meters a stream, which names what may happen if it stalls, and a large answer.
+fn metered(response: Response, meter: &Meter) -> Response {
+    let is_large = || response.body().size_hint().lower() > SMALL_BYTES as u64;
+    match response.extensions().get().copied().or_else(|| is_large().then_some(OnStall::Evict)) {
+        Some(on_stall) => response.map(|body| Body::new(meter.body(body, on_stall))),
+        None => response,
     }
 }

@@ -1,21 +1,23 @@
 //! The gRPC services of the application API. Each method calls one operation of [`Ops`].
 
+use coterie_core::ErrorCode;
 use coterie_core::limits::{REQUEST_BYTES_MAX, VALUE_BYTES_MAX};
-use coterie_proto::shared::operations_server::{Operations, OperationsServer};
 use coterie_proto::v1;
 use coterie_proto::v1::cluster_info_server::{ClusterInfo, ClusterInfoServer};
+use futures_util::TryStreamExt as _;
 use tonic::service::Routes;
-use tonic::{Request, Response, Streaming};
+use tonic::{Request, Response};
 use tonic_health::server::HealthReporter;
 
-use self::service::{Call, Method, Service, respond_once, respond_with_stream};
-use super::error::RpcResult;
+use self::service::{Method, Service, respond, respond_once, respond_with_stream};
+use super::error::{RpcResult, to_status};
 use super::ops::Ops;
 use super::stream::OperationStream;
-use crate::base::limits::BATCH_BYTES_MAX;
+use crate::base::grpc_streams::{MessageReader, decode, frame};
+use crate::base::limits::{BATCH_BYTES_MAX, OPERATIONS_STREAM_BYTES};
+use crate::base::metering::OnStall;
 use crate::base::state::SidecarState;
 
-pub(super) mod first_frame;
 mod reflection;
 mod service;
 
@@ -38,16 +40,12 @@ pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
     let (reporter, health) = tonic_health::server::health_reporter();
     report_health(ops, reporter);
     let services = Services { ops: ops.clone() };
-    let operations = OperationsServer::new(services.clone())
-        .max_decoding_message_size(BATCH_BYTES_MAX)
-        .max_encoding_message_size(BATCH_BYTES_MAX);
+    let streams = ops.clone();
+    let operations = axum::routing::post(move |request| std::future::ready(operations(streams, request)));
+    let router = router.route(&format!("/{}/Stream", v1::operations_server::SERVICE_NAME), operations);
     let cluster = ClusterInfoServer::new(services).max_decoding_message_size(REQUEST_BYTES_MAX);
     let router = PRIMITIVE_SERVICES.iter().fold(router, |router, service| service.add_to(router, ops.clone()));
-    Routes::from(reflection::add(router))
-        .add_service(operations)
-        .add_service(cluster)
-        .add_service(health)
-        .into_axum_router()
+    Routes::from(reflection::add(router)).add_service(cluster).add_service(health).into_axum_router()
 }
 
 /// Keeps the gRPC health service up to date: it reports `SERVING` only in the state `Running`.
@@ -81,19 +79,17 @@ macro_rules! method {
     ($name:ident($request:ident) -> $response:ident = $operation:ident) => {
         method!(@ $name, $request, $response, false, $operation, respond_once::<v1::$response>)
     };
-    ($name:ident($request:ident) -> stream $item:ident = $operation:ident, $($respond:ident)::+) => {
-        method!(@ $name, $request, $item, true, $operation, $($respond)::+::<v1::$item>)
+    ($name:ident($request:ident) -> stream $item:ident = $operation:ident, $on_stall:ident) => {
+        method!(@ $name, $request, $item, true, $operation, |items| respond_with_stream::<v1::$item>(items, OnStall::$on_stall))
     };
     (@ $name:ident, $request:ident, $response:ident, $is_stream:literal, $operation:ident, $respond:expr) => {
         Method {
             name: stringify!($name),
             #[cfg(test)]
             signature: (stringify!($request), stringify!($response), $is_stream),
-            decode: |buffer| {
-                let request: v1::$request = prost::Message::decode(buffer)?;
-                Ok(Call(Box::new(move |ops, call| {
-                    Box::pin(async move { ops.$operation(call, request).await.map($respond) })
-                })))
+            start: |ops, call, message| {
+                let request: v1::$request = decode(message)?;
+                Ok(Box::pin(async move { ops.$operation(call, request).await.map($respond) }))
             },
         }
     };
@@ -114,7 +110,7 @@ static GROUPS: &[Method] = &[
     method!(Configure(ConfigureGroupRequest) -> Group = configure),
     method!(Delete(DeleteGroupRequest) -> DeleteGroupResponse = delete),
     method!(Join(JoinRequest) -> JoinResponse = join),
-    method!(JoinStream(JoinRequest) -> stream JoinStreamResponse = join_stream, first_frame::respond),
+    method!(JoinStream(JoinRequest) -> stream JoinStreamResponse = join_stream, Keep),
     method!(Renew(RenewRequest) -> RenewResponse = renew),
     method!(Leave(LeaveRequest) -> LeaveResponse = leave),
     method!(SetMetadata(SetMetadataRequest) -> Member = set_metadata),
@@ -123,7 +119,7 @@ static GROUPS: &[Method] = &[
     method!(Promote(PromoteRequest) -> Group = promote),
     method!(Evict(EvictRequest) -> Group = evict),
     method!(SetCandidate(SetCandidateRequest) -> Member = set_candidate),
-    method!(Watch(WatchRequest) -> stream GroupEvent = watch, first_frame::respond),
+    method!(Watch(WatchRequest) -> stream GroupEvent = watch, Evict),
     method!(Self(SelfRequest) -> SelfResponse = self_state),
     method!(WaitForMembers(WaitForMembersRequest) -> WaitForMembersResponse = wait_for_members),
     method!(ListTerms(ListTermsRequest) -> ListTermsResponse = list_terms),
@@ -132,7 +128,7 @@ static GROUPS: &[Method] = &[
     method!(ReleaseShards(ReleaseShardsRequest) -> ReleaseShardsResponse = release_shards),
     method!(FailShard(FailShardRequest) -> FailShardResponse = fail_shard),
     method!(GetShards(GetShardsRequest) -> Shards = get_shards),
-    method!(WatchShards(WatchShardsRequest) -> stream ShardsEvent = watch_shards, respond_with_stream),
+    method!(WatchShards(WatchShardsRequest) -> stream ShardsEvent = watch_shards, Evict),
 ];
 
 static MAPS: &[Method] = &[
@@ -142,13 +138,13 @@ static MAPS: &[Method] = &[
     method!(GetFenced(GetFencedRequest) -> GetEntryResponse = get_fenced),
     method!(Delete(DeleteEntryRequest) -> DeleteEntryResponse = write_entry),
     method!(List(ListEntriesRequest) -> ListEntriesResponse = list_entries),
-    method!(Watch(WatchMapRequest) -> stream MapEvent = watch_map, respond_with_stream),
+    method!(Watch(WatchMapRequest) -> stream MapEvent = watch_map, Evict),
     method!(Drop(DropMapRequest) -> DropMapResponse = drop_map),
     method!(ListMaps(ListMapsRequest) -> ListMapsResponse = list_maps),
     method!(Touch(TouchRequest) -> TouchResponse = touch),
     method!(Add(AddRequest) -> AddResponse = add),
     method!(Transact(TransactRequest) -> TransactResponse = transact),
-    method!(KeepEphemeral(EphemeralOwner) -> stream KeepEphemeralResponse = keep_ephemeral, respond_with_stream),
+    method!(KeepEphemeral(EphemeralOwner) -> stream KeepEphemeralResponse = keep_ephemeral, Keep),
     method!(EndEphemeral(EphemeralOwner) -> EndEphemeralResponse = end_ephemeral),
     method!(TakePermits(TakePermitsRequest) -> TakePermitsResponse = take_permits),
     method!(WaitForNumber(WaitForNumberRequest) -> WaitForNumberResponse = wait_for_number),
@@ -167,7 +163,7 @@ static TASKS: &[Method] = &[
     method!(Submit(SubmitRequest) -> TaskState = submit),
     method!(SubmitInSequence(SubmitRequest) -> TaskState = submit),
     method!(Wait(WaitTaskRequest) -> TaskState = wait_task),
-    method!(Consume(ConsumeRequest) -> stream ConsumeResponse = consume, respond_with_stream),
+    method!(Consume(ConsumeRequest) -> stream ConsumeResponse = consume, Keep),
     method!(Start(StartRequest) -> StartResponse = start_task),
     method!(Heartbeat(HeartbeatRequest) -> HeartbeatResponse = heartbeat),
     method!(Ack(AckRequest) -> SettleResponse = ack),
@@ -193,17 +189,19 @@ static TASKS: &[Method] = &[
 static MESSAGES: &[Method] = &[
     method!(Send(SendRequest) -> SendResponse = send),
     method!(SendToOwner(SendToOwnerRequest) -> SendResponse = send_to_owner),
-    method!(Receive(ReceiveRequest) -> stream ReceiveResponse = receive, respond_with_stream),
+    method!(Receive(ReceiveRequest) -> stream ReceiveResponse = receive, Keep),
     method!(Reply(ReplyRequest) -> ReplyResponse = reply),
 ];
 
-#[tonic::async_trait]
-impl Operations for Services {
-    type StreamStream = OperationStream;
+/// Serves a stream of operations.
+fn operations(ops: Ops, request: axum::extract::Request) -> axum::response::Response {
+    let open = match ops.admit_open(OPERATIONS_STREAM_BYTES, ErrorCode::Overloaded) {
+        Ok(open) => open,
+        Err(rejection) => return to_status(rejection).into_http(),
+    };
 
-    async fn stream(&self, request: Request<Streaming<v1::OperationBatch>>) -> RpcResult<Self::StreamStream> {
-        Ok(Response::new(OperationStream::new(self.ops.clone(), request.into_inner())))
-    }
+    let incoming = MessageReader::new(tonic::body::Body::new(request.into_body()), BATCH_BYTES_MAX);
+    respond(OperationStream::new(ops, incoming, open).map_ok(|results| frame(&results)), Some(OnStall::Keep))
 }
 
 #[tonic::async_trait]

@@ -1,7 +1,7 @@
 //! The feed of a map's events.
 //!
 //! A view is sent in chunks, each built when the reader is ready for it. The feed holds one chunk or event, and otherwise only
-//! data that it shares with the map.
+//! data that it shares with the map. A large message waits until the budget for answers has room for its encoding.
 
 use std::sync::Arc;
 
@@ -9,23 +9,25 @@ use bytes::Bytes;
 use coterie_core::command::{Entry, Event, EventKind, MapEvent, MapView};
 use coterie_core::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use coterie_core::{EventId, Revision};
+use coterie_env::Budget;
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::v1;
 use coterie_proto::v1::map_event::Kind;
-use coterie_replication::EncodedEvent;
+use coterie_replication::{EncodedEvent, Encoding};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use prost::Message as _;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::convert;
 use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
-use crate::routing::watch::{Watch, WatchUpdate};
+use crate::routing::watch::{ViewRest, Watch, WatchUpdate};
+use crate::services::api::ops::WatchPermit;
 
 /// A map's events as API messages.
 pub struct MapFeed {
     /// A stream, and not a future per update, so that a cancelled poll loses nothing.
-    items: BoxStream<'static, WatchUpdate<MapView>>,
+    items: BoxStream<'static, (WatchUpdate<MapView>, Option<ViewRest>)>,
+    answers: Budget,
     lineage: Lineage,
     prefix: String,
     /// Every event up to this position was sent.
@@ -42,6 +44,7 @@ pub struct MapFeed {
 /// A view that is being sent in chunks.
 struct ViewInProgress {
     view: MapView,
+    rest: Option<ViewRest>,
     /// The last key that was sent.
     after: String,
     kind: fn(v1::Entries) -> Kind,
@@ -49,11 +52,16 @@ struct ViewInProgress {
 
 impl MapFeed {
     /// Creates a feed of the keys that start with `prefix`, for a reader that has seen every event up to `at`.
-    pub fn new(watch: Watch, prefix: String, at: Option<EventId>) -> Self {
+    pub fn new(watch: Watch, prefix: String, at: Option<EventId>, answers: Budget) -> Self {
         let lineage = watch.lineage();
-        let items = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?.entries()?, watch)) });
+        let items = stream::unfold(watch, |mut watch| async move {
+            let update = watch.next().await?.entries()?;
+            let rest = if matches!(update, WatchUpdate::Event(_)) { None } else { watch.take_view_rest() };
+            Some(((update, rest), watch))
+        });
         Self {
             items: items.boxed(),
+            answers,
             lineage,
             prefix,
             at,
@@ -65,31 +73,45 @@ impl MapFeed {
     }
 
     /// Starts the feed with a view and a connection state that were already read from the watch.
-    pub fn starting_with(mut self, view: MapView, kind: fn(v1::Entries) -> Kind, state: Option<SessionState>) -> Self {
-        self.start_view(view, kind);
+    pub fn starting_with(
+        mut self,
+        (view, rest): (MapView, Option<ViewRest>),
+        kind: fn(v1::Entries) -> Kind,
+        state: Option<SessionState>,
+    ) -> Self {
+        self.start_view(view, rest, kind);
         self.state = state;
         self
     }
 
     /// Turns the feed into a stream, which holds `permit` until it is dropped.
-    pub fn into_stream(self, permit: OwnedSemaphorePermit) -> BoxStream<'static, MapMessage> {
-        stream::unfold((self, permit), |(mut feed, permit)| async move {
-            feed.next().await.map(|event| (event, (feed, permit)))
+    pub fn into_stream(self, permit: WatchPermit) -> BoxStream<'static, MapMessage> {
+        stream::unfold((Box::new(self), permit), |(mut feed, permit)| async move {
+            let message = feed.next().await?;
+            feed.answers.room_for(message.bytes()).await;
+            Some((message, (feed, permit)))
         })
         .boxed()
     }
 
-    /// Returns the next message, or `None` after the map was dropped.
+    /// Returns the next message, or `None` after the map was dropped or a view has broken off. The reader then resumes.
     async fn next(&mut self) -> Option<MapMessage> {
         while !self.is_finished {
+            if let Some(ViewInProgress { view, rest: Some(rest), after, .. }) = &mut self.sending
+                && rest.has_more()
+                && view.entries.range(&self.prefix, after).next().is_none()
+            {
+                view.entries = Default::default();
+                view.entries = rest.next().await?;
+            }
             if let Some(chunk) = self.parts.next().or_else(|| self.next_chunk()) {
                 return Some(MapMessage::Private(chunk));
             }
             if let Some(state) = self.state.take() {
                 return Some(MapMessage::Private(connection(state)));
             }
-            let item = self.items.next().await?;
-            if let Some(event) = self.apply(item) {
+            let (item, rest) = self.items.next().await?;
+            if let Some(event) = self.apply(item, rest) {
                 return Some(event);
             }
         }
@@ -97,7 +119,7 @@ impl MapFeed {
     }
 
     /// Applies an update, and returns the message to send at once, if any.
-    fn apply(&mut self, item: WatchUpdate<MapView>) -> Option<MapMessage> {
+    fn apply(&mut self, item: WatchUpdate<MapView>, rest: Option<ViewRest>) -> Option<MapMessage> {
         match item {
             WatchUpdate::Connection(state) => return Some(MapMessage::Private(connection(state))),
             WatchUpdate::Event(event) => {
@@ -122,8 +144,8 @@ impl MapFeed {
                 };
                 return is_watched.then(|| MapMessage::Shared(event, self.lineage));
             }
-            WatchUpdate::Snapshot(view) => self.start_view(view, Kind::Snapshot),
-            WatchUpdate::Resync(Some(view)) => self.start_view(view, Kind::Resync),
+            WatchUpdate::Snapshot(view) => self.start_view(view, rest, Kind::Snapshot),
+            WatchUpdate::Resync(Some(view)) => self.start_view(view, rest, Kind::Resync),
             WatchUpdate::NewLineage(lineage) => {
                 self.lineage = lineage;
                 self.at = None;
@@ -155,18 +177,18 @@ impl MapFeed {
     }
 
     /// Starts to send a view, unless it comes from a lagging replica and the reader already has later events.
-    fn start_view(&mut self, view: MapView, kind: fn(v1::Entries) -> Kind) {
+    fn start_view(&mut self, view: MapView, rest: Option<ViewRest>, kind: fn(v1::Entries) -> Kind) {
         let position = position_of(view.revision);
         if self.at.is_none_or(|at| position > at) {
             self.at = Some(position);
-            self.sending = Some(ViewInProgress { view, after: String::new(), kind });
+            self.sending = Some(ViewInProgress { view, rest, after: String::new(), kind });
         }
     }
 
     /// Returns the view's next chunk. Only the last has an event ID, so a reader that stops earlier starts over.
     fn next_chunk(&mut self) -> Option<v1::MapEvent> {
-        let ViewInProgress { view, after, kind } = self.sending.as_mut()?;
-        let (mut entries, mut bytes, mut last) = (Vec::new(), 0, true);
+        let ViewInProgress { view, rest, after, kind } = self.sending.as_mut()?;
+        let (mut entries, mut bytes, mut last) = (Vec::new(), 0, !rest.as_ref().is_some_and(ViewRest::has_more));
         for (key, entry) in view.entries.range(&self.prefix, after) {
             bytes += key.len() + entry.value.len();
             let full = entries.len() >= PAGE_ENTRIES_MAX as usize || bytes > PAGE_BYTES_MAX;
@@ -178,6 +200,7 @@ impl MapFeed {
         }
         let position = position_of(view.revision);
         *after = entries.last().map(|entry| entry.key.clone()).unwrap_or_default();
+        view.entries.release_before(after.as_str());
         let kind = Some(kind(v1::Entries { entries, last }));
         let id = if last { self.lineage.id(position) } else { String::new() };
         if last {
@@ -196,19 +219,18 @@ pub enum MapMessage {
 }
 
 impl MapMessage {
-    /// Returns the API message.
-    pub fn message(self) -> v1::MapEvent {
+    fn bytes(&self) -> usize {
         match self {
-            Self::Shared(event, lineage) => event_message(&event, lineage),
-            Self::Private(event) => event,
+            Self::Shared(event, _) => event.memory_bytes(),
+            Self::Private(event) => event.encoded_len(),
         }
     }
 
-    /// Returns the encoded API message. An event is encoded once for all feeds, since a replica has only one lineage.
-    pub fn encoded(self) -> Bytes {
+    /// Encodes the API message. An event is encoded once for all feeds, since a replica has only one lineage.
+    pub fn encode(self, encoding: Encoding, encode: fn(&v1::MapEvent) -> Bytes) -> Bytes {
         match self {
-            Self::Shared(event, lineage) => event.encoded(|event| event_message(event, lineage).encode_to_vec().into()),
-            Self::Private(event) => event.encode_to_vec().into(),
+            Self::Shared(event, lineage) => event.encoded(encoding, |event| encode(&event_message(event, lineage))),
+            Self::Private(event) => encode(&event),
         }
     }
 }

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use coterie_core::limits::{NAME_BYTES_MAX, PAGE_ENTRIES_DEFAULT, SHARDS_MAX, WATCHES_MAX};
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, RequestId, validate};
-use coterie_env::OpaqueArc;
+use coterie_env::budget::SMALL_BYTES;
+use coterie_env::{Budget, Charge, OpaqueArc};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
@@ -25,10 +26,10 @@ use super::{convert, look_alikes};
 use crate::applications::entry_owners::EntryOwners;
 use crate::base::deadline::Deadline;
 use crate::base::limits::{
-    OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
+    OPEN_CALL_BYTES, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
     WAITING_SHARD_RELEASES_MAX, WAITS_MAX,
 };
-use crate::base::rejections::invalid;
+use crate::base::rejections::{invalid, no_room, no_room_to_open};
 use crate::base::state::SidecarState;
 use crate::base::traces::{Span, SpanContext, Tracer};
 use crate::routing::location::PrimitiveLocation;
@@ -58,6 +59,8 @@ pub struct Ops {
     inner: OpaqueArc<Inner>,
     /// Set if the request is already admitted.
     permit: Option<Arc<RequestPermit>>,
+    /// The charge for the body of a unary request.
+    _body: Option<Arc<Charge>>,
     /// Whether the requests come over a stream of operations, where a wait may outlast its deadline.
     is_stream: bool,
 }
@@ -73,30 +76,20 @@ struct Inner {
     waits: Arc<Semaphore>,
     watches: Arc<Semaphore>,
     fan_out: FanOut,
-    operations: Arc<InFlightOperations>,
+    /// The number of operations in flight on all streams.
+    operations: Arc<AtomicUsize>,
     recordings: fenced_reads::TokenRecordings,
     entry_owners: EntryOwners,
     /// Apart from `watches`, so that many watches cost no client its entries.
     owner_streams: Arc<Semaphore>,
 }
 
-/// The operations in flight on all streams.
-#[derive(Default)]
-struct InFlightOperations {
-    operations: AtomicUsize,
-    bytes: AtomicUsize,
-}
-
 /// The capacity that one operation of a stream uses. Dropping it frees that capacity.
-pub(super) struct OperationPermit {
-    in_flight: Arc<InFlightOperations>,
-    bytes: usize,
-}
+pub(super) struct OperationPermit(Arc<AtomicUsize>);
 
 impl Drop for OperationPermit {
     fn drop(&mut self) {
-        self.in_flight.operations.fetch_sub(1, Ordering::Relaxed);
-        self.in_flight.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -104,6 +97,26 @@ impl Drop for OperationPermit {
 pub struct RequestPermit {
     deadline: Deadline,
     _permit: OwnedSemaphorePermit,
+    /// The memory of a request that waits for another application.
+    _open: Option<Charge>,
+}
+
+/// The permit of a watch, or of another call that stays open.
+pub struct WatchPermit {
+    _permit: OwnedSemaphorePermit,
+    _open: Charge,
+}
+
+/// Raises the charge for a request's body, of which so many bytes are announced or have arrived.
+///
+/// # Errors
+/// `overloaded`. The request cannot wait, because its unread bytes would fill the window that it shares with other calls.
+pub(super) fn admit_body(requests: &Budget, charge: &mut Charge, bytes: usize) -> Result<()> {
+    if bytes > charge.bytes().max(SMALL_BYTES) && !requests.has_room() {
+        return Err(no_room("requests", requests));
+    }
+    charge.resize(bytes.max(charge.bytes()));
+    Ok(())
 }
 
 /// The request ID and the deadline of an operation.
@@ -178,7 +191,7 @@ impl Ops {
             operations: Arc::default(),
             recordings: fenced_reads::TokenRecordings::default(),
         };
-        Self { inner: OpaqueArc::new(inner), permit: None, is_stream: false }
+        Self { inner: OpaqueArc::new(inner), permit: None, _body: None, is_stream: false }
     }
 
     /// Admits a request before its body is read, and starts its timeout.
@@ -202,14 +215,27 @@ impl Ops {
             let message = format!("{limit} {calls} are being served, which is the limit; retry later");
             Rejection::new(ErrorCode::Overloaded, message)
         })?;
+        let stays_open = matches!(class, OperationClass::WaitingAcquire | OperationClass::Wait);
+        let open = stays_open.then(|| self.admit_open(OPEN_CALL_BYTES, ErrorCode::Overloaded)).transpose()?;
         let deadline = Deadline::after_ms(&self.backend().env, timeout_ms);
-        Ok(Arc::new(RequestPermit { deadline, _permit: permit }))
+        Ok(Arc::new(RequestPermit { deadline, _permit: permit, _open: open }))
+    }
+
+    /// Charges a call that stays open. It leaves room for connections, which renewals may need.
+    pub(super) fn admit_open(&self, bytes: usize, code: ErrorCode) -> Result<Charge> {
+        let open = &self.backend().env.budgets.open;
+        open.has_room_beside_reserve().then(|| open.charge(bytes)).ok_or_else(|| no_room_to_open(code, open))
+    }
+
+    /// Returns the operations for a unary request. Its body stays charged until they are dropped.
+    pub(super) fn with_body(self, charge: Charge) -> Self {
+        Self { _body: (charge.bytes() > 0).then(|| Arc::new(charge)), ..self }
     }
 
     /// Returns the operations for a request that is already admitted. With `None`, each operation is admitted
     /// separately.
-    pub fn with_permit(&self, permit: Option<Arc<RequestPermit>>) -> Self {
-        Self { inner: self.inner.clone(), permit, is_stream: self.is_stream }
+    pub fn with_permit(self, permit: Option<Arc<RequestPermit>>) -> Self {
+        Self { permit, ..self }
     }
 
     /// Returns the operations for a stream of operations.
@@ -288,21 +314,17 @@ impl Ops {
         result
     }
 
-    /// Admits an operation of a stream whose value has this many bytes.
+    /// Admits an operation of a stream.
     ///
     /// # Errors
     /// `overloaded`.
-    pub(super) fn admit_operation(&self, bytes: usize) -> Result<OperationPermit> {
-        // Create the permit first, so that dropping it undoes both counts.
-        let capacity = OperationPermit { in_flight: Arc::clone(&self.inner.operations), bytes };
-        let operations = self.inner.operations.operations.fetch_add(1, Ordering::Relaxed) + 1;
-        let total = self.inner.operations.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if operations <= OPERATIONS_MAX && total <= OPERATIONS_BYTES_MAX {
+    pub(super) fn admit_operation(&self) -> Result<OperationPermit> {
+        // Create the permit first, so that dropping it undoes the count.
+        let capacity = OperationPermit(Arc::clone(&self.inner.operations));
+        if self.inner.operations.fetch_add(1, Ordering::Relaxed) < OPERATIONS_MAX {
             return Ok(capacity);
         }
-        let message = format!(
-            "{OPERATIONS_MAX} operations or {OPERATIONS_BYTES_MAX} bytes are in flight, which is the limit; retry later"
-        );
+        let message = format!("{OPERATIONS_MAX} operations are in flight, which is the limit; retry later");
         Err(Rejection::new(ErrorCode::Overloaded, message))
     }
 
@@ -394,7 +416,7 @@ impl Ops {
         &self,
         messages: impl Stream<Item = T> + Send + 'static,
         lost: T,
-        permit: OwnedSemaphorePermit,
+        permit: WatchPermit,
     ) -> BoxStream<'static, T> {
         self.stream_with_permit(messages.chain(stream::once(std::future::ready(lost))), permit)
     }
@@ -403,7 +425,7 @@ impl Ops {
     fn stream_with_permit<T: Send + 'static>(
         &self,
         messages: impl Stream<Item = T> + Send + 'static,
-        permit: OwnedSemaphorePermit,
+        permit: impl Send + 'static,
     ) -> BoxStream<'static, T> {
         let permitted = messages.map(move |message| {
             let _permit = &permit;
@@ -417,11 +439,12 @@ impl Ops {
         deadline.before_fallback(&self.backend().env)
     }
 
-    pub(super) fn watch_permit(&self) -> Result<OwnedSemaphorePermit> {
-        Arc::clone(&self.inner.watches).try_acquire_owned().map_err(|_| {
+    pub(super) fn watch_permit(&self) -> Result<WatchPermit> {
+        let permit = Arc::clone(&self.inner.watches).try_acquire_owned().map_err(|_| {
             let message = format!("this sidecar serves {WATCHES_MAX} watches, which is the limit; end one of them");
             Rejection::new(ErrorCode::LimitReached, message)
-        })
+        })?;
+        Ok(WatchPermit { _permit: permit, _open: self.admit_open(OPEN_CALL_BYTES, ErrorCode::LimitReached)? })
     }
 }
 

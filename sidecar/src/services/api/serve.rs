@@ -9,11 +9,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
-use coterie_env::{Env, Listener};
+use coterie_env::{Budgets, Env, Listener};
 use futures_util::FutureExt as _;
-
-#[cfg(not(feature = "sim"))]
-use hyper_util::rt::TokioExecutor as Executor;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -23,7 +20,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::gate::Gate;
 use crate::base::descriptors::Callers;
-use crate::base::limits::{BACKOFF_MS_MAX, CONNECTION_END_MS_MAX, CONNECTIONS_MAX};
+use crate::base::limits::{
+    BACKOFF_MS_MAX, CONNECTION_BYTES, CONNECTION_END_MS_MAX, CONNECTIONS_MAX, OPERATIONS_STREAM_BYTES,
+};
+use crate::base::metering::evicting;
 use crate::base::shutdown::Shutdown;
 
 /// Every user may connect, because the containers of a pod run as different users.
@@ -31,6 +31,11 @@ const SOCKET_MODE: u32 = 0o666;
 
 /// h2 closes a connection that has more than one small unread DATA frame for this many bytes of its window.
 const WINDOW_BYTES_PER_STREAM: u32 = 512;
+
+/// What an HTTP/1 connection buffers in each direction, which is also the limit of a request's headers.
+const HTTP_1_BUFFER_BYTES: usize = 64 * 1024;
+/// What an HTTP/2 stream buffers before it asks its response for more.
+const HTTP_2_BUFFER_BYTES: usize = 64 * 1024;
 
 /// The state that the connections of the TCP listeners, or of the Unix socket, have in common.
 #[derive(Clone)]
@@ -41,22 +46,17 @@ struct Server {
     connections: Arc<Semaphore>,
 }
 
-/// Runs requests as tasks that the simulator can pause together with their process.
-#[cfg(feature = "sim")]
+/// Runs each HTTP/2 stream as a task, which the simulator can pause together with its process.
 #[derive(Clone)]
-struct Executor;
+struct Executor(Arc<Budgets>);
 
-#[cfg(feature = "sim")]
-impl Executor {
-    fn new() -> Self {
-        Self
-    }
-}
-
-#[cfg(feature = "sim")]
 impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for Executor {
     fn execute(&self, task: F) {
-        tokio::spawn(coterie_env::pause::gated(task));
+        // An `async fn` would hold an unboxed task several times.
+        let task = evicting(Arc::clone(&self.0), Box::pin(task));
+        #[cfg(feature = "sim")]
+        let task = coterie_env::pause::gated(task);
+        tokio::spawn(task);
     }
 }
 
@@ -120,10 +120,10 @@ impl Server {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let server = self.clone();
+        let (server, charge) = (self.clone(), self.env.budgets.open.charge(CONNECTION_BYTES));
         let task = async move {
-            serve_connection(&server, stream).await;
-            drop(permit);
+            evicting(Arc::clone(&server.env.budgets), Box::pin(serve_connection(&server, stream))).await;
+            drop((permit, charge));
         };
         self.env.spawn.spawn("connection", Box::pin(self.shutdown.open.track_future(task)));
     }
@@ -174,8 +174,8 @@ async fn serve_connection<S>(server: &Server, stream: S)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let mut builder = auto::Builder::new(Executor::new());
-    builder.http1().timer(TokioTimer::new());
+    let mut builder = auto::Builder::new(Executor(Arc::clone(&server.env.budgets)));
+    builder.http1().timer(TokioTimer::new()).max_buf_size(HTTP_1_BUFFER_BYTES);
     let streams = u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(streams);
     // By default h2 closes a connection after 20 calls that are cancelled before they are accepted, or after 1,024 stream errors
@@ -184,6 +184,8 @@ where
         .http2()
         .max_pending_accept_reset_streams(CONNECTIONS_MAX)
         .max_local_error_reset_streams(None)
+        .max_send_buf_size(HTTP_2_BUFFER_BYTES)
+        .initial_stream_window_size(u32::try_from(OPERATIONS_STREAM_BYTES).expect("a window is far below 4 GiB"))
         .initial_connection_window_size(streams.saturating_mul(WINDOW_BYTES_PER_STREAM));
     let gate = server.gate.clone();
     let respond = move |request: Request<_>| gate.clone().respond(request.map(Body::new)).map(Ok::<_, Infallible>);

@@ -179,7 +179,7 @@ fn shard_failure(failure: &ShardFailure) -> v1::ShardFailure {
 }
 
 fn owning_member(member: &MemberView) -> v1::OwningMember {
-    let metadata = member.metadata.clone().into_iter().collect();
+    let metadata = (*member.metadata).clone().into_iter().collect();
     v1::OwningMember { id: member.id.0, sidecar: member.sidecar.0.clone(), metadata }
 }
 

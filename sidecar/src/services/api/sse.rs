@@ -6,16 +6,20 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName};
-use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::{IntoResponse as _, Response};
 use coterie_core::Rejection;
 use coterie_core::code::Retry;
 use coterie_proto::reflect::{Reflect, Value};
-use futures_util::stream::{BoxStream, StreamExt as _};
+use coterie_replication::Encoding;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 use super::call::text_header;
+use super::map_feed::MapMessage;
 use super::{error, json};
+use crate::base::grpc_streams::coalesce;
+use crate::base::metering::OnStall;
 
 /// The media type of server-sent events.
 pub const EVENT_STREAM: &str = "text/event-stream";
@@ -60,48 +64,76 @@ impl<'a> JsonEvent<'a> {
             payload => Self { name, id: "", data: json::write::value(payload) },
         }
     }
+
+    /// Returns the event's lines, followed by `more_lines`. Neither JSON nor a header's value has a line break.
+    fn frame(&self, more_lines: &str) -> Bytes {
+        let (id_start, id_end) = if self.id.is_empty() { ("", "") } else { ("id: ", "\n") };
+        ["event: ", self.name, "\ndata: ", &self.data, "\n", id_start, self.id, id_end, more_lines, "\n"]
+            .concat()
+            .into()
+    }
 }
 
-impl From<JsonEvent<'_>> for Event {
-    fn from(JsonEvent { name, id, data }: JsonEvent<'_>) -> Self {
-        let event = Self::default().event(name).data(data);
-        if id.is_empty() { event } else { event.id(id) }
+/// A message of a stream.
+pub trait SseMessage: Send + 'static {
+    /// Returns it as a server-sent event.
+    fn into_event(self) -> Bytes;
+}
+
+impl<T: Reflect + Send + 'static> SseMessage for T {
+    fn into_event(self) -> Bytes {
+        JsonEvent::from_message(&self).frame("")
+    }
+}
+
+impl SseMessage for MapMessage {
+    fn into_event(self) -> Bytes {
+        self.encode(Encoding::Json, |event| JsonEvent::from_message(event).frame(""))
     }
 }
 
 /// Responds with a stream of messages.
-pub fn respond<T: Reflect + 'static>(messages: BoxStream<'static, T>) -> Response {
-    let events = futures_util::stream::unfold((messages, 0), |(mut messages, mut turn_bytes)| async move {
+pub fn respond<T: SseMessage>(messages: BoxStream<'static, T>, on_stall: OnStall) -> Response {
+    let events = stream::unfold((messages, 0), |(mut messages, mut turn_bytes)| async move {
         if turn_bytes >= TURN_BYTES {
             tokio::task::yield_now().await;
             turn_bytes = 0;
         }
 
-        let message = messages.next().await?;
-        let event = JsonEvent::from_message(&message);
-        turn_bytes += event.data.len();
-        Some((Ok::<_, Infallible>(Event::from(event)), (messages, turn_bytes)))
+        let event = match tokio::time::timeout(HEARTBEAT, messages.next()).await {
+            Ok(message) => message?.into_event(),
+            Err(_) => Bytes::from_static(b":\n\n"),
+        };
+        turn_bytes += event.len();
+        Some((event, (messages, turn_bytes)))
     });
-    Sse::new(events).keep_alive(KeepAlive::new().interval(HEARTBEAT)).into_response()
+
+    let mut response = event_stream(Body::from_stream(coalesce(events.boxed()).map(Ok::<_, Infallible>)));
+    response.extensions_mut().insert(on_stall);
+    response
+}
+
+fn event_stream(body: Body) -> Response {
+    ([(header::CONTENT_TYPE, EVENT_STREAM), (header::CACHE_CONTROL, "no-cache")], body).into_response()
 }
 
 /// Responds to a GET with a stream, or with the error that prevented it.
 ///
 /// An `EventSource` never reconnects after a status other than 200, but does after a stream that ends. It therefore gets a
 /// temporary failure as a stream of one event.
-pub fn respond_to_get<T: Reflect + 'static>(
+pub fn respond_to_get<T: SseMessage>(
     headers: &HeaderMap,
     opened: Result<BoxStream<'static, T>, Rejection>,
+    on_stall: OnStall,
 ) -> Response {
     match opened {
-        Ok(messages) => respond(messages),
+        Ok(messages) => respond(messages, on_stall),
         Err(rejection) if rejection.code.retry() == Retry::Later && is_event_source(headers) => {
             // The event repeats the client's last ID, so that it cannot reset the client's position.
             let id = last_event_id(headers).ok().flatten().unwrap_or_default();
             let data = error::problem_json(&rejection).to_string();
-            let event = Event::from(JsonEvent { name: "unavailable", id: &id, data });
-            let events = futures_util::stream::iter([Ok::<_, Infallible>(event.retry(RECONNECT_DELAY))]);
-            let mut response = Sse::new(events).into_response();
+            let retry = format!("retry: {}\n", RECONNECT_DELAY.as_millis());
+            let mut response = event_stream(JsonEvent { name: "unavailable", id: &id, data }.frame(&retry).into());
             error::annotate(response.headers_mut(), rejection.code);
             response
         }
@@ -125,7 +157,7 @@ pub fn last_event_id(headers: &HeaderMap) -> Result<Option<String>, Rejection> {
 
 /// Returns whether the `Accept` header names server-sent events.
 pub fn is_accepted(headers: &HeaderMap) -> bool {
-    let accept = headers.get(axum::http::header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     accept.split(',').any(|range| range.split(';').next().is_some_and(|range| range.trim() == EVENT_STREAM))
 }
 
@@ -138,7 +170,7 @@ mod tests {
     use super::*;
 
     async fn body(events: Vec<v1::GroupEvent>) -> String {
-        let response = respond(futures_util::stream::iter(events).boxed());
+        let response = respond(stream::iter(events).boxed(), OnStall::Evict);
         assert_eq!(response.headers()["content-type"], EVENT_STREAM);
         let bytes = to_bytes(response.into_body(), 1 << 20).await.unwrap();
         String::from_utf8(bytes.to_vec()).unwrap()
@@ -204,8 +236,7 @@ mod tests {
 
     #[test]
     fn events_are_accepted_only_by_name() {
-        let accepted =
-            |accept: &str| is_accepted(&HeaderMap::from_iter([(axum::http::header::ACCEPT, accept.parse().unwrap())]));
+        let accepted = |accept: &str| is_accepted(&HeaderMap::from_iter([(header::ACCEPT, accept.parse().unwrap())]));
         assert!(accepted("text/event-stream"));
         assert!(accepted("application/json, text/event-stream;q=0.9"));
         assert!(!accepted("*/*"));

@@ -16,21 +16,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use coterie_core::{PrimitiveKind, Rejection};
+use coterie_env::Charge;
+use coterie_env::budget::SMALL_BYTES;
 use coterie_proto::v1::result::Response;
 use coterie_proto::{shared, v1};
-use futures_util::future::{AbortHandle, Abortable, BoxFuture, Pending, abortable, pending};
-use futures_util::stream::{BoxStream, FuturesUnordered, ReadyChunks, Stream, StreamExt as _};
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, Pending, abortable, pending, poll_immediate};
+use futures_util::stream::{BoxStream, Fuse, FuturesUnordered, Stream, StreamExt as _};
 use tokio::time::Instant;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::call::RequestMetadata;
-use super::map_feed::MapMessage;
 use super::ops::entries::EntryWrite;
 use super::ops::tasks::submissions::SubmittedTask;
 use super::ops::{OperationClass, Ops};
 use crate::applications::locks::Requester;
 use crate::base::buffers::trim_drained;
+use crate::base::grpc_streams::MessageReader;
 use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
 use crate::base::rejections::invalid;
 use crate::base::traces::{Span, SpanContext};
@@ -39,6 +42,7 @@ mod batching;
 mod coalescing;
 mod dispatch;
 mod encoding;
+mod incoming;
 mod locations;
 mod locks;
 mod reads;
@@ -48,18 +52,25 @@ use batching::{CompletedOperation, Completion, OperationTicket, PendingBatches};
 use coalescing::ResultCoalescer;
 use dispatch::value_bytes;
 use encoding::{RESULT_OVERHEAD_BYTES, encoded_size, failure, response, too_large};
+use incoming::IncomingOperations;
 use locations::LocationCache;
 use locks::{LockGrant, OwnedLock};
 
 /// One message of a watch.
 enum WatchMessage {
-    /// A message of a map's feed, which may be encoded once for many streams.
-    Map(MapMessage),
+    /// An encoded message of a map's feed, which many streams may share.
+    Map(Bytes),
     Other(Response),
 }
 
-/// The messages of a watch, in chunks of all that are ready.
-type WatchMessages = ReadyChunks<BoxStream<'static, WatchMessage>>;
+impl WatchMessage {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Map(event) => event.len(),
+            Self::Other(response) => encoded_size(response),
+        }
+    }
+}
 
 /// Completes when the application cancels the operation. Every message has one, and a `CancellationToken` would take
 /// several locks for each.
@@ -92,22 +103,22 @@ impl From<Vec<CompletedOperation>> for Progress {
 /// A running watch of a stream.
 struct ActiveWatch {
     id: u64,
-    events: WatchMessages,
+    events: Fuse<BoxStream<'static, WatchMessage>>,
     cancelled: Cancelled,
 }
 
 /// Serves one stream of operations, and yields its results.
 pub struct OperationStream {
     ops: Ops,
-    incoming: Option<Streaming<v1::OperationBatch>>,
-    /// The rest of the last incoming batch, in that batch's own memory.
-    backlog: VecDeque<v1::Operation>,
+    incoming: IncomingOperations,
     /// Reads and writes that have not been sent to their partitions.
     batches: PendingBatches,
     running: FuturesUnordered<BoxFuture<'static, Progress>>,
     /// The number of operations in the window, and the bytes of their values.
     window: usize,
     window_bytes: usize,
+    /// Counts those values as requests.
+    window_charge: Charge,
     /// The operations that can be cancelled, by ID.
     cancels: BTreeMap<u64, AbortHandle>,
     owned_locks: Vec<OwnedLock>,
@@ -116,6 +127,9 @@ pub struct OperationStream {
     /// Unsent results, each with its approximate size.
     ready: VecDeque<(shared::Result, usize)>,
     ready_bytes: usize,
+    /// Counts those results as answers.
+    ready_charge: Charge,
+    _open: Charge,
     coalescer: ResultCoalescer,
     stopped: BoxFuture<'static, ()>,
     /// Set when the process stops or the incoming stream fails.
@@ -124,12 +138,15 @@ pub struct OperationStream {
 
 impl OperationStream {
     /// Starts to serve `incoming`.
-    pub fn new(ops: Ops, incoming: Streaming<v1::OperationBatch>) -> Self {
+    pub fn new(ops: Ops, incoming: MessageReader, open: Charge) -> Self {
+        let budgets = Arc::clone(&ops.backend().env.budgets);
         let stopped = Box::pin(ops.backend().stopping.clone().cancelled_owned());
         Self {
             ops: ops.for_stream(),
-            incoming: Some(incoming),
-            backlog: VecDeque::new(),
+            incoming: IncomingOperations::new(incoming, budgets.requests.clone()),
+            window_charge: budgets.requests.charge(0),
+            ready_charge: budgets.answers.charge(0),
+            _open: open,
             batches: PendingBatches::default(),
             running: FuturesUnordered::new(),
             window: 0,
@@ -153,23 +170,24 @@ impl OperationStream {
     /// Reads and starts operations while the window has capacity.
     fn read_operations(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
         while self.has_capacity() {
-            if let Some(operation) = self.backlog.pop_front() {
+            if let Some(operation) = self.incoming.next_of_batch()? {
                 self.start(operation);
                 continue;
             }
-            self.backlog = VecDeque::new();
-            let Some(incoming) = &mut self.incoming else { return Ok(()) };
-            match incoming.poll_next_unpin(cx) {
-                Poll::Ready(Some(Ok(batch))) => {
-                    self.locations.refresh(&self.ops);
-                    self.backlog = batch.operations.into();
-                }
-                Poll::Ready(Some(Err(status))) => return Err(status),
-                Poll::Ready(None) => self.incoming = None,
-                Poll::Pending => return Ok(()),
+
+            self.window_charge.resize(self.window_bytes);
+            if !self.incoming.poll_batch(cx)? {
+                break;
             }
+            self.locations.refresh(&self.ops);
         }
         Ok(())
+    }
+
+    /// Brings the charges up to date. Call it before anything that may wait for their budgets.
+    fn charge(&mut self) {
+        self.window_charge.resize(self.window_bytes);
+        self.ready_charge.resize(self.ready_bytes);
     }
 
     fn start(&mut self, operation: v1::Operation) {
@@ -219,7 +237,7 @@ impl OperationStream {
     /// Admits an operation that the stream serves without its unary call.
     fn admit(&self, id: u64, bytes: usize, call: RequestMetadata) -> Result<OperationTicket, Rejection> {
         self.ops.check_state(OperationClass::Ordinary)?;
-        Ok(OperationTicket { id, bytes, call, _capacity: self.ops.admit_operation(bytes)? })
+        Ok(OperationTicket { id, bytes, call, _capacity: self.ops.admit_operation()? })
     }
 
     /// Adds a write to a batch. A write that needs the management group first runs as its unary call.
@@ -277,7 +295,7 @@ impl OperationStream {
             };
             match opened {
                 Ok(events) => {
-                    let events = events.ready_chunks(EVENTS_AT_ONCE);
+                    let events = events.fuse();
                     Progress::WatchMessages { messages: None, watching: ActiveWatch { id, events, cancelled } }
                 }
                 Err(rejection) => Progress::Completed { id, response: failure(&rejection), bytes },
@@ -349,8 +367,7 @@ impl OperationStream {
                 }
                 for message in messages.into_iter().flatten() {
                     match message {
-                        WatchMessage::Map(message) => {
-                            let event = message.encoded();
+                        WatchMessage::Map(event) => {
                             let bytes = RESULT_OVERHEAD_BYTES + event.len();
                             self.push_encoded(shared::Result::Event { id, event }, bytes);
                         }
@@ -425,6 +442,7 @@ impl OperationStream {
             results.push(result);
         }
         self.ready_bytes -= total_bytes;
+        self.charge();
         trim_drained(&mut self.ready, results.len());
         (!results.is_empty()).then_some(shared::ResultBatch { results })
     }
@@ -452,18 +470,20 @@ impl Stream for OperationStream {
                 return Poll::Ready(last.or_else(|| outcome.err().map(Err)));
             }
             this.dispatch_batches();
+            this.charge();
             let mut progress = false;
             while this.ready_bytes < RESULTS_BYTES {
                 match this.running.poll_next_unpin(cx) {
                     Poll::Ready(Some(update)) => {
                         progress = true;
                         this.handle_progress(update);
+                        this.charge();
                     }
                     Poll::Ready(None) | Poll::Pending => break,
                 }
             }
             // Freed capacity admits more operations, and those that complete at once share the message.
-            if progress && this.ready_bytes < RESULTS_BYTES && (this.ready.is_empty() || !this.backlog.is_empty()) {
+            if progress && this.ready_bytes < RESULTS_BYTES && (this.ready.is_empty() || this.incoming.has_backlog()) {
                 continue;
             }
             if this.ready_bytes < RESULTS_BYTES && this.coalescer.waits(cx, this.ready.len()) {
@@ -476,20 +496,28 @@ impl Stream for OperationStream {
                 this.coalescer.sent();
                 return Poll::Ready(Some(Ok(batch)));
             }
-            let is_finished = this.incoming.is_none() && this.backlog.is_empty() && this.running.is_empty();
+            let is_finished = this.incoming.has_ended() && this.running.is_empty();
             assert!(this.ready.is_empty(), "all ready results were sent");
             return if is_finished { Poll::Ready(None) } else { Poll::Pending };
         }
     }
 }
 
+/// Waits for a message of a watch, and adds those that are ready.
 async fn next_event(mut watching: ActiveWatch) -> Progress {
-    let messages = tokio::select! {
-        messages = watching.events.next() => messages,
+    let first = tokio::select! {
+        message = watching.events.next() => message,
         _ = &mut watching.cancelled => None,
     };
-    match messages {
-        Some(messages) => Progress::WatchMessages { messages: Some(messages), watching },
-        None => Progress::WatchEnded { id: watching.id },
+    let Some(first) = first else { return Progress::WatchEnded { id: watching.id } };
+
+    let (mut bytes, mut messages) = (first.bytes(), vec![first]);
+    while messages.len() < EVENTS_AT_ONCE
+        && bytes <= SMALL_BYTES
+        && let Some(Some(message)) = poll_immediate(watching.events.next()).await
+    {
+        bytes += message.bytes();
+        messages.push(message);
     }
+    Progress::WatchMessages { messages: Some(messages), watching }
 }

@@ -13,7 +13,8 @@ use super::errors::{member_unknown, not_owner, not_receiving, outcome_unknown, o
 use super::{Messages, byte_permits};
 use crate::applications::presence::MembershipEnd;
 use crate::base::limits::MESSAGES_QUEUED_MAX;
-use crate::base::rejections::invalid;
+use crate::base::metering::admit_reply;
+use crate::base::rejections::{invalid, no_room};
 use crate::base::session_state::SessionState;
 
 pub(super) struct ReceiverTable {
@@ -239,8 +240,11 @@ impl Messages {
     /// Replies to a message.
     ///
     /// # Errors
-    /// `message_unknown`.
+    /// `message_unknown`; `overloaded`.
     pub fn reply(&self, message: u64, value: Option<Bytes>) -> Result<(), Rejection> {
+        let answers = &self.0.parts.env.budgets.answers;
+        let value =
+            value.map(|value| admit_reply(value, answers).ok_or_else(|| no_room("answers", answers))).transpose()?;
         self.answer(message, MessageOutcome::Replied(value))
     }
 

@@ -1,7 +1,5 @@
 //! Tests of the pure decisions, with scripted inputs and no cluster.
 
-use std::collections::BTreeMap;
-
 use coterie_core::command::{Event, EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, MemberView, Presence};
 use coterie_core::{ErrorCode, EventId, GroupName, MemberId, Rejection, RequestId, Revision, SessionId, Term};
 
@@ -25,7 +23,7 @@ fn member(id: MemberId) -> MemberView {
         id,
         session: SessionId(1),
         sidecar: "member-1".into(),
-        metadata: BTreeMap::new(),
+        metadata: Default::default(),
         zone: String::new(),
         candidate: true,
         presence: Presence::Stream,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_core::command::{self, AddedFields as _, FieldSet, Outcome, Query, QueryResult};
+use coterie_core::limits::VALUE_BYTES_MAX;
 use coterie_core::routing::primitive_of_query;
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, Revision};
 use coterie_mutants::{Mutant, is_on};
@@ -26,6 +27,14 @@ pub(super) struct AttemptTarget<'a> {
     /// The [generation](super::generations) of the partition group.
     pub(super) generation: Option<u64>,
     pub(super) member: MemberName,
+}
+
+/// How a batch is read.
+#[derive(Clone, Copy)]
+pub(super) struct ReadTerms {
+    pub(super) kind: ReadKind,
+    /// See [`Partition::read_all`].
+    pub(super) bytes_max: usize,
 }
 
 /// The result of one attempt at one member.
@@ -307,7 +316,7 @@ impl Router {
         &self,
         target: AttemptTarget<'_>,
         queries: Vec<Query>,
-        kind: ReadKind,
+        terms @ ReadTerms { kind, bytes_max }: ReadTerms,
         budget: Duration,
         parent: SpanHandle,
     ) -> Vec<AttemptResult<Read>> {
@@ -322,7 +331,7 @@ impl Router {
         }
         if let Some(local) = local.as_ref().filter(|local| may_answer(local)) {
             let span = self.0.tracer.child("read", parent, partition, queries.len(), None);
-            let read = local.read_all(&queries, kind, budget).await;
+            let read = local.read_all(&queries, kind, budget, bytes_max).await;
             span.finish(&read);
             return match read {
                 Ok(read) => read_results(read),
@@ -332,7 +341,7 @@ impl Router {
         let since = tokio::time::Instant::now();
         if let Some(local) = local.filter(|_| kind == ReadKind::Linearizable) {
             let span = self.0.tracer.child("read", parent, partition, queries.len(), None);
-            let read = local.read_as_follower(&queries, budget / 2).await;
+            let read = local.read_as_follower(&queries, budget / 2, bytes_max).await;
             // A follower that cannot serve the read has not failed: it forwards the read.
             span.finish(&Ok::<_, Rejection>(()));
             if let Some(read) = read {
@@ -340,23 +349,21 @@ impl Router {
             }
         }
         let budget = budget.saturating_sub(since.elapsed());
-        let batch_results = self.query_member(&target, &queries, kind, budget, parent).await;
-        if queries.len() == 1 || !batch_results.iter().all(is_too_large) {
-            return batch_results;
+        let results = self.query_member(&target, &queries, terms, budget, parent).await;
+        if queries.len() == 1 || !results.iter().all(is_too_large) {
+            return results;
         }
-        // The batch is too large, but each read may fit alone.
-        let mut results = Vec::with_capacity(queries.len());
-        for query in &queries {
-            results.append(&mut self.query_member(&target, std::slice::from_ref(query), kind, budget, parent).await);
-        }
-        results
+
+        // The batch is too large for that member, but each read may fit alone.
+        let withheld = || Read { answer: QueryResult::Withheld(VALUE_BYTES_MAX), revision: Revision(0), stale_ms: 0 };
+        all(queries.len(), || AttemptResult::Done(withheld()))
     }
 
     pub(super) async fn query_member(
         &self,
         &AttemptTarget { partition, generation, ref member }: &AttemptTarget<'_>,
         queries: &[Query],
-        kind: ReadKind,
+        ReadTerms { kind, bytes_max }: ReadTerms,
         budget: Duration,
         parent: SpanHandle,
     ) -> Vec<AttemptResult<Read>> {
@@ -374,6 +381,7 @@ impl Router {
             timeout_ms: u64::try_from(budget.as_millis()).unwrap_or(u64::MAX),
             span_contexts: span.contexts(),
             generation,
+            bytes_max: Some(bytes_max as u64),
         };
         let response = self.call(partition, member, Body::Query(request), budget).await;
         span.finish(&response);

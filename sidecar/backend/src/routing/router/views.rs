@@ -10,7 +10,7 @@ use coterie_replication::{Read, ReadKind};
 
 use super::Router;
 use super::generations::RouteGeneration;
-use super::route::{AttemptResult, AttemptTarget};
+use super::route::{AttemptResult, AttemptTarget, ReadTerms};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
 
@@ -23,13 +23,20 @@ impl Router {
         deadline: Deadline,
     ) -> Result<Option<Box<ViewPage>>, Rejection> {
         let query = &Query::ViewPage(Box::new(query));
-        let route = RouteGeneration::default();
-        let attempt = |member: MemberName, _, _| {
-            let generation = self.name_generation(&route, partition, primitive_of_query(query).into_iter())?;
-            let likeliest = AttemptTarget { partition, generation, member };
-            Ok(async move { vec![self.ask_replicas(likeliest, query, deadline).await] })
+        let route = &RouteGeneration::default();
+        let read = |bytes_max| async move {
+            let attempt = |member: MemberName, _, _| {
+                let generation = self.name_generation(route, partition, primitive_of_query(query).into_iter())?;
+                let likeliest = AttemptTarget { partition, generation, member };
+                Ok(async move { vec![self.ask_replicas(likeliest, query, bytes_max, deadline).await] })
+            };
+            self.route_all(partition, deadline, 1, attempt).await.pop().expect("one result for each request")
         };
-        self.route_all(partition, deadline, 1, attempt).await.pop().expect("one result for each request")
+
+        match self.until_it_fits(None, deadline, read).await?.answer {
+            QueryResult::ViewPage(page) => Ok(page),
+            _ => Err(unexpected_reply("reading a page of a map")),
+        }
     }
 
     /// Asks the replicas in the order in which they may have served the first page: the local one, the leader, the others.
@@ -37,44 +44,34 @@ impl Router {
         &self,
         AttemptTarget { partition, generation, member: likeliest }: AttemptTarget<'_>,
         query: &Query,
+        bytes_max: usize,
         deadline: Deadline,
-    ) -> AttemptResult<Option<Box<ViewPage>>> {
-        let mut is_missing = false;
-        if let Some(read) = self.replica_of(partition, generation).and_then(|_| self.read_locally(partition, query)) {
-            match read.and_then(page_of) {
-                Ok(None) => is_missing = true,
-                Ok(page) => return AttemptResult::Done(page),
-                Err(rejection) => return AttemptResult::Rejected(rejection),
-            }
-        }
-
+    ) -> AttemptResult<Read> {
+        let (queries, terms) = (std::slice::from_ref(query), ReadTerms { kind: ReadKind::Stale, bytes_max });
         let mut members = self.0.cluster_view.replicas(partition);
         members.retain(|member| *member != likeliest);
         members.insert(0, likeliest);
-        for member in members.into_iter().filter(|member| *member != self.0.own) {
-            let target = AttemptTarget { partition, generation, member };
-            let (queries, budget) = (std::slice::from_ref(query), deadline.remaining(&self.0.env));
-            match self.query_member(&target, queries, ReadKind::Stale, budget, deadline.span()).await.pop() {
-                Some(AttemptResult::Done(read)) => match page_of(read) {
-                    Ok(None) => is_missing = true,
-                    Ok(page) => return AttemptResult::Done(page),
-                    Err(rejection) => return AttemptResult::Rejected(rejection),
-                },
-                Some(AttemptResult::Rejected(rejection)) => return AttemptResult::Rejected(rejection),
+        members.retain(|member| *member != self.0.own);
+
+        let mut missing = None;
+        for member in std::iter::once(self.0.own.clone()).chain(members) {
+            let (target, budget) = (AttemptTarget { partition, generation, member }, deadline.remaining(&self.0.env));
+            let mut results = match target.member == self.0.own {
+                true => self.try_reads(target, queries.to_vec(), terms, budget, deadline.span()).await,
+                false => self.query_member(&target, queries, terms, budget, deadline.span()).await,
+            };
+            match results.pop() {
+                Some(AttemptResult::Done(read)) if read.answer == QueryResult::ViewPage(None) => missing = Some(read),
+                Some(result @ (AttemptResult::Done(_) | AttemptResult::Rejected(_))) => return result,
                 Some(AttemptResult::NotLeader(_) | AttemptResult::Unknown(_) | AttemptResult::Unavailable(_))
                 | None => {}
             }
         }
 
         // A replica that was only slow may still have the view at the reader's next attempt.
-        if is_missing && !deadline.passed(&self.0.env) {
-            return AttemptResult::Done(None);
+        match missing.filter(|_| !deadline.passed(&self.0.env)) {
+            Some(read) => AttemptResult::Done(read),
+            None => AttemptResult::Unavailable("no replica with the view of the listing responds".to_owned()),
         }
-        AttemptResult::Unavailable("no replica with the view of the listing responds".to_owned())
     }
-}
-
-fn page_of(read: Read) -> Result<Option<Box<ViewPage>>, Rejection> {
-    let QueryResult::ViewPage(page) = read.answer else { return Err(unexpected_reply("reading a page of a map")) };
-    Ok(page)
 }

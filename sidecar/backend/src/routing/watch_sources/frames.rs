@@ -1,14 +1,17 @@
 //! The frames of a watch between sidecars. The view of a map is sent in chunks, one per message, and the last message
 //! is the view itself.
 
+use std::sync::Arc;
+
 use coterie_core::Revision;
 use coterie_core::command::{
     self, AddedFields as _, Entries, EntryPage, Event, FieldSet, MapView, PrimitiveView, WatchScope,
 };
-use coterie_core::limits::PAGE_BYTES_MAX;
 use coterie_proto::peer;
 use coterie_replication::WatchItem;
 use serde::{Deserialize, Serialize};
+
+use crate::base::limits::VIEW_CHUNK_BYTES_MAX;
 
 /// One frame of a watch between sidecars.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,6 +29,8 @@ pub enum PeerWatchFrame {
     Chunk(EntryPage),
     /// The frames so far bring the caller to this revision. Sent once, and only to a caller that asks for it.
     CaughtUp(Revision),
+    /// The view whose chunks follow, without its entries. Sent only to a caller that asks for it.
+    ViewStart(MapView),
 }
 
 impl PeerWatchFrame {
@@ -51,33 +56,64 @@ impl PeerWatchFrame {
         Ok(frame)
     }
 
-    /// Returns the frames that carry an item to another sidecar.
-    pub fn from_item(item: WatchItem, scope: &WatchScope) -> Vec<Self> {
-        let mut frames = Vec::new();
-        let last = match item {
-            WatchItem::Snapshot(view) => Self::Snapshot(split_view(view, scope, &mut frames)),
-            WatchItem::Resync(view) => Self::Resync(view.map(|view| split_view(view, scope, &mut frames))),
-            WatchItem::Event(event) => Self::Event(scope.narrow_event(Event::clone(&event))),
-        };
-        frames.push(last);
-        frames
+    /// Returns the approximate memory of what the frame carries.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Snapshot(view) | Self::Resync(Some(view)) => view.memory_bytes(),
+            Self::Event(event) => event.memory_bytes(),
+            Self::Chunk(page) => page.memory_bytes(),
+            Self::Resync(None) | Self::Staleness(_) | Self::CaughtUp(_) | Self::ViewStart(_) => 0,
+        }
     }
 }
 
-/// Moves the entries in `scope` into chunks until the rest fits one message.
-fn split_view(view: PrimitiveView, scope: &WatchScope, chunks: &mut Vec<PeerWatchFrame>) -> PrimitiveView {
-    let PrimitiveView::Map(view) = view else { return view };
-    let MapView { entries, revision, last_event } = view;
-    let (mut page, mut bytes) = (EntryPage::default(), 0);
-    for (key, entry) in entries.range(scope.prefix(), "") {
-        bytes += key.len() + entry.value.len();
-        if bytes > PAGE_BYTES_MAX && !page.entries.is_empty() {
-            chunks.push(PeerWatchFrame::Chunk(std::mem::take(&mut page)));
-            bytes = key.len() + entry.value.len();
-        }
-        page.entries.push((key.clone(), entry.clone()));
+/// The frames that carry an item to another sidecar. Each is built when it is due.
+pub(crate) struct ItemFrames {
+    item: Option<WatchItem>,
+    /// The last key that was sent.
+    after: Arc<str>,
+    owes_view_start: bool,
+}
+
+impl ItemFrames {
+    pub(crate) fn new(item: WatchItem, reads_view_start: bool) -> Self {
+        Self { item: Some(item), after: Arc::default(), owes_view_start: reads_view_start }
     }
-    PrimitiveView::Map(MapView { entries: page.entries.into_iter().collect(), revision, last_event })
+
+    pub(crate) fn next(&mut self, scope: &WatchScope) -> Option<PeerWatchFrame> {
+        if let WatchItem::Snapshot(PrimitiveView::Map(view)) | WatchItem::Resync(Some(PrimitiveView::Map(view))) =
+            self.item.as_mut()?
+        {
+            let page = chunk(view, scope.prefix(), &self.after);
+            if page.more && std::mem::take(&mut self.owes_view_start) {
+                return Some(PeerWatchFrame::ViewStart(MapView { entries: Entries::default(), ..*view }));
+            }
+            if let Some((last, _)) = page.entries.last().filter(|_| page.more) {
+                self.after = Arc::clone(last);
+                view.entries.release_before(&*self.after);
+                return Some(PeerWatchFrame::Chunk(page));
+            }
+            view.entries = page.entries.into_iter().collect();
+        }
+
+        Some(match self.item.take()? {
+            WatchItem::Snapshot(view) => PeerWatchFrame::Snapshot(view),
+            WatchItem::Resync(view) => PeerWatchFrame::Resync(view),
+            WatchItem::Event(event) => PeerWatchFrame::Event(scope.narrow_event(Event::clone(&event))),
+        })
+    }
+}
+
+fn chunk(view: &MapView, prefix: &str, after: &str) -> EntryPage {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for (key, entry) in view.entries.range(prefix, after) {
+        bytes += entry.memory_bytes(key);
+        if bytes > VIEW_CHUNK_BYTES_MAX && !entries.is_empty() {
+            return EntryPage { entries, more: true };
+        }
+        entries.push((Arc::clone(key), entry.clone()));
+    }
+    EntryPage { entries, more: false }
 }
 
 /// Adds the chunks that preceded a view to it.
@@ -101,12 +137,17 @@ mod tests {
         let entry = |number: u8| {
             (
                 format!("{number:03}").into(),
-                Entry { value: vec![number; PAGE_BYTES_MAX / 3].into(), revision: Revision(number.into()), task: None },
+                Entry {
+                    value: vec![number; VIEW_CHUNK_BYTES_MAX / 3].into(),
+                    revision: Revision(number.into()),
+                    task: None,
+                },
             )
         };
         let entries: Entries = (0..8).map(entry).collect();
         let view = PrimitiveView::Map(MapView { entries, revision: Revision(9), last_event: EventId::default() });
-        let mut frames = PeerWatchFrame::from_item(WatchItem::Snapshot(view.clone()), &WatchScope::Whole);
+        let mut item = ItemFrames::new(WatchItem::Snapshot(view.clone()), false);
+        let mut frames: Vec<_> = std::iter::from_fn(|| item.next(&WatchScope::Whole)).collect();
         assert_eq!(frames.len(), 4);
         let Some(PeerWatchFrame::Snapshot(last)) = frames.pop() else { panic!("the view is last") };
         let mut chunks = Entries::default();

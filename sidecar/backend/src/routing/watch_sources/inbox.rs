@@ -1,15 +1,14 @@
 //! What an upstream watch has received for one local watcher. Adding to it never waits.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::Rejection;
-use coterie_core::limits::{WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX};
-use coterie_mutants::{Point, rarely};
-use coterie_replication::WatchItem;
+use coterie_core::command::PrimitiveView;
+use coterie_env::Budget;
+use coterie_replication::{Backlog, EncodedEvent, WatchItem};
 use tokio::sync::Notify;
 
-use crate::base::buffers::trim_drained;
+use super::incoming_view::ViewRest;
 
 /// What a watch reads from its source.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,6 +30,10 @@ pub(crate) enum SourceEnd {
     LeaderMoved,
     /// The watcher was too slow, and needs a resync.
     Overflowed,
+    /// The view does not fit this sidecar's memory at once. The watcher must ask for it alone, and read it in parts.
+    LargeView,
+    /// The member has no memory for another watch of this sidecar.
+    Refused(Rejection),
     /// The replica has no view to start with.
     GroupUnknown(Rejection),
     /// This sidecar may not watch the partition.
@@ -46,17 +49,20 @@ pub(super) struct Inbox {
 #[derive(Default)]
 struct PendingUpdates {
     is_opened: bool,
-    /// Each with its size, if it counts against the limits.
-    items: VecDeque<(WatchItem, Option<usize>)>,
-    counted: usize,
-    bytes: usize,
+    /// The watchers of one upstream share it until they read it.
+    view: Option<Arc<WatchItem>>,
+    view_rest: Option<ViewRest>,
+    /// That of the update that was taken last.
+    taken_rest: Option<ViewRest>,
+    backlog: Backlog,
     is_stale: Option<bool>,
     end: Option<SourceEnd>,
 }
 
 impl PendingUpdates {
-    fn clear_items(&mut self) {
-        (self.items, self.counted, self.bytes) = Default::default();
+    fn overflow(&mut self) {
+        (self.view, self.view_rest) = (None, None);
+        (self.backlog, self.end) = (Backlog::default(), Some(SourceEnd::Overflowed));
     }
 }
 
@@ -67,27 +73,34 @@ impl Inbox {
     }
 
     /// Replaces the pending items with a view.
-    pub(super) fn push_view(&self, view: WatchItem) {
+    pub(super) fn push_view(&self, view: Arc<WatchItem>, rest: Option<ViewRest>) {
         self.change(|pending| {
-            pending.clear_items();
-            pending.items.push_back((view, None));
+            (pending.view, pending.view_rest, pending.backlog) = (Some(view), rest, Backlog::default())
         });
     }
 
-    /// Adds an event, which counts against the limits if it has `bytes`. Returns false if that ends the inbox.
-    pub(super) fn push_event(&self, event: WatchItem, bytes: Option<usize>) -> bool {
+    /// Adds an event. Returns false if that ends the inbox.
+    pub(super) fn push_event(&self, event: &Arc<EncodedEvent>, budget: &Budget) -> bool {
         self.change(|pending| {
-            pending.items.push_back((event, bytes));
-            pending.counted += usize::from(bytes.is_some());
-            pending.bytes += bytes.unwrap_or(0);
-
-            let is_full = pending.counted > WATCHER_QUEUE_MAX || pending.bytes > WATCHER_QUEUE_BYTES_MAX;
-            if is_full || rarely(Point::WatchFull) {
-                pending.clear_items();
-                pending.end = Some(SourceEnd::Overflowed);
+            if pending.end.is_none() && !pending.backlog.push(event, budget) {
+                pending.overflow();
             }
             pending.end.is_none()
         })
+    }
+
+    pub(super) fn backlog_bytes(&self) -> usize {
+        self.lock().backlog.bytes()
+    }
+
+    /// Drops the pending items, and ends the inbox.
+    pub(super) fn overflow(&self) {
+        self.change(PendingUpdates::overflow);
+    }
+
+    /// Takes what remains of the view that was just returned.
+    pub(super) fn take_view_rest(&self) -> Option<ViewRest> {
+        self.lock().taken_rest.take()
     }
 
     pub(super) fn end(&self, end: SourceEnd) {
@@ -95,12 +108,25 @@ impl Inbox {
     }
 
     /// Waits for the next update. Cancel-safe.
-    pub(super) async fn next(&self) -> SourceUpdate {
+    pub(super) async fn next(&self, answers: &Budget) -> SourceUpdate {
         loop {
+            // Each watcher of a group makes its own copy of the view.
+            if let Some(bytes) = self.group_view_bytes() {
+                answers.room_for(bytes).await;
+            }
             if let Some(update) = self.pop() {
                 return update;
             }
             self.wake.notified().await;
+        }
+    }
+
+    fn group_view_bytes(&self) -> Option<usize> {
+        match self.lock().view.as_deref()? {
+            WatchItem::Snapshot(PrimitiveView::Group(view)) | WatchItem::Resync(Some(PrimitiveView::Group(view))) => {
+                Some(view.memory_bytes())
+            }
+            _ => None,
         }
     }
 
@@ -109,11 +135,13 @@ impl Inbox {
         if std::mem::take(&mut pending.is_opened) {
             return Some(SourceUpdate::Opened);
         }
-        if let Some((item, bytes)) = pending.items.pop_front() {
-            pending.counted -= usize::from(bytes.is_some());
-            pending.bytes -= bytes.unwrap_or(0);
-            trim_drained(&mut pending.items, 1);
-            return Some(SourceUpdate::Item(item));
+
+        pending.taken_rest = pending.view_rest.take();
+        if let Some(view) = pending.view.take() {
+            return Some(SourceUpdate::Item(Arc::unwrap_or_clone(view)));
+        }
+        if let Some(event) = pending.backlog.pop() {
+            return Some(SourceUpdate::Item(WatchItem::Event(event)));
         }
         pending.is_stale.take().map(SourceUpdate::Stale).or_else(|| pending.end.take().map(SourceUpdate::Ended))
     }

@@ -1,31 +1,39 @@
-//! Opens watches at other members, and reads them whatever the local watchers do. An unread stream would use up the
-//! window of the connection that also carries this sidecar's keep-alives.
+//! Opens watches at other members, a few at a time, and reads them whatever the local watchers do: each unread stream
+//! would fill its window of a megabyte. Only a view in parts waits for its watcher, and has reserved that memory.
 
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use coterie_core::command::{self, Entries, WatchScope};
-use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejection};
-use coterie_env::Env;
+use coterie_core::command::{self, WatchScope};
+use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, PrimitiveKind, Rejection};
+use coterie_env::{Budget, Env};
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
+use coterie_replication::Backlog;
+use futures_util::stream::{self, TryStreamExt as _};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::Streaming;
 
-use super::frames::{PeerWatchFrame, join_view};
+use super::frames::PeerWatchFrame;
 use super::inbox::{Inbox, SourceEnd, SourceUpdate};
-use super::upstream::{UpstreamInput, UpstreamRequest, Upstreams};
-use crate::base::limits::{FAILED_REPLICA_MS, STALE_MS, STALE_REPLICA_SWITCH_MS};
+use super::incoming_view::{IncomingView, ViewRest};
+use super::upstream::{UpstreamBudgets, UpstreamInput, UpstreamRequest, Upstreams};
+use crate::base::grpc_streams::Messages;
+use crate::base::limits::{
+    FAILED_REPLICA_MS, PACED_VIEW_BYTES, STALE_MS, STALE_REPLICA_SWITCH_MS, WATCH_OPENS_MAX, WATCHED_ENTRIES_BYTES_MAX,
+};
 use crate::base::retry::random_between;
 use crate::routing::cluster_view::ClusterView;
+use crate::transport::WATCH_PATH;
 use crate::transport::client::{Peers, to_wire};
 
 /// Frames that an upstream reads before its watchers run, so that a burst overflows none that keeps up.
 const FRAMES_AT_ONCE: usize = 64;
+/// The same for their size.
+const BYTES_AT_ONCE: usize = 256 * 1024;
 
 /// What watchers must have in common to share a stream.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +54,10 @@ struct Inner {
     own: MemberName,
     peers: Peers,
     cluster_view: ClusterView,
-    copied_bytes: Arc<AtomicUsize>,
+    budgets: UpstreamBudgets,
+    /// The turns to open a watch. Those of maps, which may be thousands, do not hold up those that claims need.
+    map_opens: Semaphore,
+    other_opens: Semaphore,
     table: Mutex<UpstreamTable>,
 }
 
@@ -54,6 +65,8 @@ struct Inner {
 struct UpstreamTable {
     upstreams: BTreeMap<Arc<WatchSubject>, Upstreams>,
     last_id: u64,
+    /// The size of the events since slow watchers were last shed.
+    received_bytes: usize,
     /// When replicas last failed a watch or were stale.
     failures: BTreeMap<(PartitionId, MemberName), Instant>,
 }
@@ -69,7 +82,11 @@ pub(crate) struct Subscription {
 impl Subscription {
     /// Waits for the next update. The first is [`SourceUpdate::Opened`] or the end. Cancel-safe.
     pub(crate) async fn next(&self) -> SourceUpdate {
-        self.inbox.next().await
+        self.inbox.next(&self.watches.0.env.budgets.answers).await
+    }
+
+    pub(crate) fn take_view_rest(&self) -> Option<ViewRest> {
+        self.inbox.take_view_rest()
     }
 }
 
@@ -81,13 +98,21 @@ impl Drop for Subscription {
 
 impl RemoteWatches {
     pub(crate) fn new(env: &Env, own: MemberName, peers: Peers, cluster_view: ClusterView) -> Self {
-        let (env, copied_bytes, table) = (env.clone(), Arc::default(), Mutex::default());
-        Self(Arc::new(Inner { env, own, peers, cluster_view, copied_bytes, table }))
+        let copies = Budget::new(WATCHED_ENTRIES_BYTES_MAX.min(env.budgets.views.size()));
+        let budgets = UpstreamBudgets { events: env.budgets.events.clone(), copies };
+        let [map_opens, other_opens] = [WATCH_OPENS_MAX; 2].map(Semaphore::new);
+        let (env, table) = (env.clone(), Mutex::default());
+        Self(Arc::new(Inner { env, own, peers, cluster_view, budgets, map_opens, other_opens, table }))
     }
 
     /// Subscribes to the events after `after`, or to a snapshot and the events after it. Returns `None` if no replica is
-    /// known.
-    pub(crate) fn subscribe(&self, subject: WatchSubject, after: Option<EventId>) -> Option<Subscription> {
+    /// known. With `is_paced`, the snapshot of a map comes in parts.
+    pub(crate) fn subscribe(
+        &self,
+        subject: WatchSubject,
+        after: Option<EventId>,
+        is_paced: bool,
+    ) -> Option<Subscription> {
         let leader = self.0.cluster_view.leader(&subject.partition).map(|leading| leading.member);
         let member =
             self.choose_replica(&subject.partition, leader.as_ref().filter(|_| subject.scope.prefers_leader()))?;
@@ -96,8 +121,13 @@ impl RemoteWatches {
         let mut table = self.table();
         table.last_id += 1;
         let id = table.last_id;
-        let request =
-            table.upstreams.entry(Arc::clone(&subject)).or_default().add(id, Arc::clone(&inbox), after, member);
+        let request = table.upstreams.entry(Arc::clone(&subject)).or_default().add(
+            id,
+            Arc::clone(&inbox),
+            after,
+            member,
+            is_paced,
+        );
         drop(table);
 
         if let Some(request) = request {
@@ -126,6 +156,23 @@ impl RemoteWatches {
         change(upstreams);
         if upstreams.is_empty() {
             table.upstreams.remove(subject);
+        }
+    }
+
+    /// Drops the backlogs of the slowest watchers if the budget has no room for an event of this size.
+    fn make_room(&self, event_bytes: usize) {
+        let budget = &self.0.budgets.events;
+        if budget.has_room() {
+            return;
+        }
+
+        // Shedding visits every watcher.
+        let mut table = self.table();
+        table.received_bytes += event_bytes;
+        if table.received_bytes > budget.size() / 16 {
+            table.received_bytes = 0;
+            let inboxes = table.upstreams.values().flat_map(Upstreams::inboxes);
+            Backlog::shed(budget, inboxes.map(|inbox| (inbox.backlog_bytes(), inbox)), |inbox| inbox.overflow());
         }
     }
 
@@ -180,18 +227,31 @@ impl UpstreamReader {
     }
 
     async fn read(&self) -> SourceEnd {
-        let mut frames = match Box::pin(self.open()).await {
+        let views = &self.watches.0.env.budgets.views;
+        let mut view = None;
+        if self.request.is_paced {
+            views.room().await;
+            view = Some(IncomingView::new(views, Some(views.charge(PACED_VIEW_BYTES))));
+        }
+
+        let mut frames = match Box::pin(self.open_in_turn()).await {
             Ok(frames) => frames,
             Err(end) => return end,
         };
         let _listening = self.watches.0.peers.listen_to(&self.request.member);
         self.pass_on(UpstreamInput::Opened);
 
-        let (mut chunks, mut leave_at) = (Entries::default(), None);
+        let mut leave_at = None;
         loop {
+            let mut bytes = 0;
             for _ in 0..FRAMES_AT_ONCE {
                 let Some(frame) = next_frame(&mut frames, leave_at).await else { return SourceEnd::Disconnected };
-                let Some(input) = to_input(frame, &self.subject.scope, &mut chunks) else { continue };
+                bytes += frame.memory_bytes();
+                let input = match Box::pin(self.to_input(frame, &mut view)).await {
+                    Ok(Some(input)) => input,
+                    Ok(None) => continue,
+                    Err(end) => return end,
+                };
                 match input {
                     UpstreamInput::Stale(true) if leave_at.is_none() => {
                         self.record_failure();
@@ -202,12 +262,54 @@ impl UpstreamReader {
                     _ => {}
                 }
                 self.pass_on(input);
+                if bytes > BYTES_AT_ONCE {
+                    break;
+                }
             }
             tokio::task::yield_now().await;
         }
     }
 
-    async fn open(&self) -> Result<Streaming<peer::WatchFrame>, SourceEnd> {
+    /// Collects the chunks of a view, and drops what a member of an earlier release sends outside the scope.
+    async fn to_input(
+        &self,
+        frame: PeerWatchFrame,
+        view: &mut Option<Box<IncomingView>>,
+    ) -> Result<Option<UpstreamInput>, SourceEnd> {
+        let (scope, new_view) = (&self.subject.scope, || IncomingView::new(&self.watches.0.env.budgets.views, None));
+        Ok(match frame {
+            PeerWatchFrame::ViewStart(start) => {
+                view.get_or_insert_with(new_view).start(start);
+                None
+            }
+            PeerWatchFrame::Chunk(page) => view.get_or_insert_with(new_view).add(page, scope).await?,
+            PeerWatchFrame::Snapshot(last) | PeerWatchFrame::Resync(Some(last)) => {
+                Some(view.take().unwrap_or_else(new_view).finish(last, scope).await?)
+            }
+            PeerWatchFrame::Resync(None) => Some(UpstreamInput::View(None, None)),
+            PeerWatchFrame::Event(event) => {
+                self.watches.make_room(event.memory_bytes());
+                scope.may_include(&event).then(|| UpstreamInput::Event(scope.narrow_event(event)))
+            }
+            PeerWatchFrame::CaughtUp(revision) => Some(UpstreamInput::CaughtUp(revision)),
+            PeerWatchFrame::Staleness(stale_ms) => Some(UpstreamInput::Stale(stale_ms > STALE_MS)),
+        })
+    }
+
+    async fn open_in_turn(&self) -> Result<Messages<peer::WatchFrame>, SourceEnd> {
+        let Inner { map_opens, other_opens, .. } = &*self.watches.0;
+        let turns = if self.subject.primitive.kind == PrimitiveKind::Map { map_opens } else { other_opens };
+        let (must_wait, since) = (turns.available_permits() == 0, Instant::now());
+        let _turn = turns.acquire().await.expect("the semaphore is never closed");
+
+        // Otherwise each watch in line would wait out a dead member.
+        if must_wait && self.watches.table().failures.get(&self.replica()).is_some_and(|failed| *failed >= since) {
+            return Err(SourceEnd::Disconnected);
+        }
+        self.open().await
+    }
+
+    async fn open(&self) -> Result<Messages<peer::WatchFrame>, SourceEnd> {
         let WatchSubject { primitive, scope, partition, generation, fork_id } = &*self.subject;
         let mut after = self.request.after;
         if let Some(after) = after.as_mut().filter(|_| is_on(Mutant::SkipOnReconnect)) {
@@ -226,14 +328,18 @@ impl UpstreamReader {
             election: *scope == WatchScope::Election,
             wants_caught_up: true,
             reads_details: true,
+            reads_view_start: true,
             shards: *scope == WatchScope::Shards,
             shards_of: if let WatchScope::ShardsOf(member) = scope { Some(member.0) } else { None },
         };
 
         let (peers, member) = (&self.watches.0.peers, &self.request.member);
-        let mut client = peers.client(member).map_err(|_| SourceEnd::Disconnected)?;
-        match peers.unless_silent(member, client.watch(request)).await {
-            Ok(frames) => Ok(frames.into_inner()),
+        match peers.open_stream(member, WATCH_PATH, stream::iter([request])).await {
+            Ok(frames) => Ok(frames),
+            Err(status) if status.code() == tonic::Code::ResourceExhausted => {
+                let message = format!("on {member}, {}", status.message());
+                Err(SourceEnd::Refused(Rejection::new(ErrorCode::LimitReached, message)))
+            }
             Err(status) if status.code() == tonic::Code::NotFound => {
                 Err(SourceEnd::GroupUnknown(Rejection::new(ErrorCode::GroupUnknown, status.message())))
             }
@@ -245,38 +351,24 @@ impl UpstreamReader {
     }
 
     fn pass_on(&self, input: UpstreamInput) {
-        self.watches.change(&self.subject, |upstreams| upstreams.receive(self.id, input, &self.watches.0.copied_bytes));
+        self.watches.change(&self.subject, |upstreams| upstreams.receive(self.id, input, &self.watches.0.budgets));
     }
 
     fn record_failure(&self) {
-        let replica = (self.subject.partition.clone(), self.request.member.clone());
-        self.watches.table().failures.insert(replica, Instant::now());
+        self.watches.table().failures.insert(self.replica(), Instant::now());
+    }
+
+    fn replica(&self) -> (PartitionId, MemberName) {
+        (self.subject.partition.clone(), self.request.member.clone())
     }
 }
 
 /// Returns `None` if the stream breaks, or at `until`.
-async fn next_frame(frames: &mut Streaming<peer::WatchFrame>, until: Option<Instant>) -> Option<PeerWatchFrame> {
+async fn next_frame(frames: &mut Messages<peer::WatchFrame>, until: Option<Instant>) -> Option<PeerWatchFrame> {
     let message = match until {
-        Some(until) => timeout_at(until, frames.message()).await.ok()?,
-        None => frames.message().await,
+        Some(until) => timeout_at(until, frames.try_next()).await.ok()?,
+        None => frames.try_next().await,
     };
     let frame = PeerWatchFrame::decode(&message.ok()??);
     frame.inspect_err(|error| tracing::warn!(%error, "watch frame could not be decoded, reconnecting")).ok()
-}
-
-/// Collects the chunks of a view, and drops what a member of an earlier release sends outside the scope.
-fn to_input(frame: PeerWatchFrame, scope: &WatchScope, chunks: &mut Entries) -> Option<UpstreamInput> {
-    match frame {
-        PeerWatchFrame::Chunk(page) => {
-            chunks.extend(page.entries.into_iter().filter(|(key, _)| key.starts_with(scope.prefix())));
-            None
-        }
-        PeerWatchFrame::Snapshot(view) => Some(UpstreamInput::View(Some(join_view(view, scope, chunks)))),
-        PeerWatchFrame::Resync(view) => Some(UpstreamInput::View(view.map(|view| join_view(view, scope, chunks)))),
-        PeerWatchFrame::Event(event) => {
-            scope.may_include(&event).then(|| UpstreamInput::Event(scope.narrow_event(event)))
-        }
-        PeerWatchFrame::CaughtUp(revision) => Some(UpstreamInput::CaughtUp(revision)),
-        PeerWatchFrame::Staleness(stale_ms) => Some(UpstreamInput::Stale(stale_ms > STALE_MS)),
-    }
 }

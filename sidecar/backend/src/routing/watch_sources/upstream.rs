@@ -4,7 +4,7 @@
 //! |---|---|
 //! | events that an upstream has yet to receive, or the snapshot that one awaits | that upstream |
 //! | a snapshot of a map of which an upstream has a copy | a new upstream that resumes from the copy |
-//! | anything else | a new upstream |
+//! | a view in parts, or anything else | a new upstream |
 //!
 //! A new upstream hands its watchers to an older one, and ends, as soon as it has come as far. A copy is never a
 //! snapshot by itself, because a silent stream does not tell up to which revision it is complete.
@@ -12,15 +12,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
-use coterie_core::command::{Event, PrimitiveView};
-use coterie_core::limits::{EVENTS_BYTES_MAX, EVENTS_KEPT};
+use coterie_core::command::{Event, MapView, PrimitiveView};
 use coterie_core::{EventId, MemberName, Revision};
+use coterie_env::Budget;
 use coterie_replication::{EncodedEvent, WatchItem};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::inbox::{Inbox, SourceEnd};
+use super::incoming_view::ViewRest;
 use super::map_copy::MapCopy;
 
 /// The upstreams of one scope, each under the ID of the watcher that it was opened for.
@@ -31,6 +31,8 @@ pub(super) struct Upstreams(BTreeMap<u64, Box<Upstream>>);
 pub(super) struct UpstreamRequest {
     pub(super) member: MemberName,
     pub(super) after: Option<EventId>,
+    /// Whether it must wait for room to pass its view on in parts.
+    pub(super) is_paced: bool,
     /// Cancelled when the stream has no watchers left.
     pub(super) unused: CancellationToken,
 }
@@ -38,7 +40,9 @@ pub(super) struct UpstreamRequest {
 /// What a stream has received.
 pub(super) enum UpstreamInput {
     Opened,
-    View(Option<PrimitiveView>),
+    View(Option<PrimitiveView>, Option<ViewRest>),
+    FirstPart(MapView, ViewRest),
+    LastPartSent,
     Event(Event),
     CaughtUp(Revision),
     Stale(bool),
@@ -57,9 +61,16 @@ struct Upstream {
     /// Members of earlier releases never report this, so no upstream can resume from a copy of theirs.
     has_caught_up: bool,
     is_stale: Option<bool>,
-    /// The events and bytes that the replica may still be replaying. They arrive at once, and make no watcher slow.
-    replay_left: Option<(usize, usize)>,
+    /// Whether it moves at the pace of its only watcher, who reads a view in parts.
+    is_paced: bool,
     _unused: DropGuard,
+}
+
+/// What the upstreams of a sidecar count against.
+#[derive(Default)]
+pub(super) struct UpstreamBudgets {
+    pub(super) events: Budget,
+    pub(super) copies: Budget,
 }
 
 struct LocalWatcher {
@@ -80,9 +91,11 @@ impl Upstreams {
         inbox: Arc<Inbox>,
         after: Option<EventId>,
         member: MemberName,
+        is_paced: bool,
     ) -> Option<UpstreamRequest> {
         let watcher = LocalWatcher { inbox, after };
-        let is_usable = |upstream: &Upstream| upstream.is_stale != Some(true) || upstream.member == member;
+        let is_usable =
+            |upstream: &Upstream| !is_paced && (upstream.is_stale != Some(true) || upstream.member == member);
         if let Some(upstream) = self.0.values_mut().find(|upstream| is_usable(upstream) && upstream.covers(after)) {
             upstream.add(id, watcher);
             return None;
@@ -104,11 +117,11 @@ impl Upstreams {
             is_open: false,
             has_caught_up: false,
             is_stale: None,
-            replay_left: Some((EVENTS_KEPT, EVENTS_BYTES_MAX)),
+            is_paced,
             _unused: unused.clone().drop_guard(),
         };
         self.0.insert(id, Box::new(upstream));
-        Some(UpstreamRequest { member, after: position, unused })
+        Some(UpstreamRequest { member, after: position, is_paced, unused })
     }
 
     pub(super) fn remove(&mut self, watcher: u64) {
@@ -118,26 +131,29 @@ impl Upstreams {
         });
     }
 
-    /// Passes on what the upstream `id` has received. `copied_bytes` counts the sidecar's copies of maps.
-    pub(super) fn receive(&mut self, id: u64, input: UpstreamInput, copied_bytes: &Arc<AtomicUsize>) {
+    pub(super) fn inboxes(&self) -> impl Iterator<Item = &Arc<Inbox>> {
+        self.0.values().flat_map(|upstream| upstream.watchers.values()).map(|watcher| &watcher.inbox)
+    }
+
+    /// Passes on what the upstream `id` has received.
+    pub(super) fn receive(&mut self, id: u64, input: UpstreamInput, budgets: &UpstreamBudgets) {
         let Some(mut upstream) = self.0.remove(&id) else { return };
         match input {
             UpstreamInput::Opened => upstream.report_state(None),
-            UpstreamInput::View(view) => upstream.receive_view(view, copied_bytes),
-            UpstreamInput::Event(event) => upstream.receive_event(event),
+            UpstreamInput::View(view, rest) => upstream.receive_view(view, rest.as_ref()),
+            UpstreamInput::FirstPart(view, rest) => upstream.receive_first_part(view, rest),
+            UpstreamInput::LastPartSent => upstream.is_paced = false,
+            UpstreamInput::Event(event) => upstream.receive_event(event, &budgets.events),
             UpstreamInput::CaughtUp(revision) => upstream.catch_up(revision),
             // The member has restarted since the copy was made: it lags behind it, or runs an earlier release.
             UpstreamInput::Stale(_) if upstream.awaits_snapshot => upstream.end(&SourceEnd::Disconnected),
-            UpstreamInput::Stale(is_stale) => {
-                upstream.replay_left = None;
-                upstream.report_state(Some(is_stale));
-            }
+            UpstreamInput::Stale(is_stale) => upstream.report_state(Some(is_stale)),
             UpstreamInput::Ended(end) => upstream.end(&end),
         }
 
-        if !upstream.awaits_snapshot {
+        if !upstream.awaits_snapshot && !upstream.is_paced {
             self.hand_over(id, &mut upstream);
-            upstream.copy.take_if(|copy| !copy.charge());
+            upstream.copy.take_if(|copy| !copy.charge(&budgets.copies));
         }
         if !upstream.watchers.is_empty() {
             self.0.insert(id, upstream);
@@ -163,6 +179,7 @@ impl Upstream {
     /// Returns whether everything that a watcher at `after` needs is still to come.
     fn covers(&self, after: Option<EventId>) -> bool {
         match after {
+            _ if self.is_paced => false,
             Some(after) => self.position.is_some_and(|position| position <= after),
             None => self.awaits_snapshot,
         }
@@ -186,40 +203,47 @@ impl Upstream {
         }
     }
 
-    fn receive_view(&mut self, view: Option<PrimitiveView>, copied_bytes: &Arc<AtomicUsize>) {
-        (self.awaits_snapshot, self.replay_left) = (false, None);
+    fn receive_view(&mut self, view: Option<PrimitiveView>, rest: Option<&ViewRest>) {
+        (self.awaits_snapshot, self.is_paced) = (false, false);
         self.position = view.as_ref().map(PrimitiveView::resume_after);
-        for watcher in self.watchers.values_mut() {
-            let before = watcher.after.replace(self.position.unwrap_or_default());
-            watcher.inbox.push_view(match (before, view.clone()) {
-                (None, Some(view)) => WatchItem::Snapshot(view),
-                (_, view) => WatchItem::Resync(view),
-            });
-        }
+        self.copy = if let Some(PrimitiveView::Map(view)) = &view { Some(MapCopy::new(view.clone())) } else { None };
 
-        self.copy =
-            if let Some(PrimitiveView::Map(view)) = view { Some(MapCopy::new(view, copied_bytes)) } else { None };
+        let mut items = [None, None];
+        for watcher in self.watchers.values_mut() {
+            let is_first = watcher.after.replace(self.position.unwrap_or_default()).is_none();
+            let item = items[usize::from(is_first)].get_or_insert_with(|| view_item(view.clone(), is_first));
+            watcher.inbox.push_view(Arc::clone(item), rest.map(ViewRest::share));
+        }
     }
 
-    fn receive_event(&mut self, event: Event) {
+    /// Keeps the oldest watcher, because parts cannot be shared without the slowest reader setting the pace for all.
+    fn receive_first_part(&mut self, view: MapView, rest: ViewRest) {
+        let view = PrimitiveView::Map(view);
+        (self.awaits_snapshot, self.is_paced, self.copy) = (false, true, None);
+        self.position = Some(view.resume_after());
+        let Some((id, watcher)) = self.watchers.pop_first() else { return };
+        self.end(&SourceEnd::LargeView);
+
+        watcher.inbox.push_view(view_item(Some(view), watcher.after.is_none()), Some(rest));
+        self.watchers.insert(id, LocalWatcher { after: self.position, ..watcher });
+    }
+
+    fn receive_event(&mut self, event: Event, budget: &Budget) {
         self.position = Some(event.id);
         if let Some(copy) = &mut self.copy {
             copy.apply(&event);
         }
 
-        let size = event.memory_bytes();
-        self.replay_left =
-            self.replay_left.and_then(|(events, bytes)| events.checked_sub(1).zip(bytes.checked_sub(size)));
-        let counted_bytes = self.replay_left.is_none().then_some(size);
         let event = Arc::new(EncodedEvent::new(event));
+        event.charge(budget);
         self.watchers.retain(|_, watcher| {
             let skips = watcher.after.is_none_or(|after| event.id <= after);
-            skips || watcher.inbox.push_event(WatchItem::Event(Arc::clone(&event)), counted_bytes)
+            skips || watcher.inbox.push_event(&event, budget)
         });
     }
 
     fn catch_up(&mut self, revision: Revision) {
-        (self.has_caught_up, self.replay_left) = (true, None);
+        self.has_caught_up = true;
         let reached = EventId { revision, ordinal: u32::MAX };
         if !self.covers(Some(reached)) {
             return;
@@ -230,7 +254,7 @@ impl Upstream {
             self.awaits_snapshot = false;
             for watcher in self.watchers.values_mut().filter(|watcher| watcher.after.is_none()) {
                 watcher.after = Some(reached);
-                watcher.inbox.push_view(WatchItem::Snapshot(PrimitiveView::Map(copy.view_at(revision))));
+                watcher.inbox.push_view(view_item(Some(PrimitiveView::Map(copy.view_at(revision))), true), None);
             }
         }
     }
@@ -238,6 +262,13 @@ impl Upstream {
     fn end(&mut self, end: &SourceEnd) {
         std::mem::take(&mut self.watchers).values().for_each(|watcher| watcher.inbox.end(end.clone()));
     }
+}
+
+fn view_item(view: Option<PrimitiveView>, is_first: bool) -> Arc<WatchItem> {
+    Arc::new(match view {
+        Some(view) if is_first => WatchItem::Snapshot(view),
+        view => WatchItem::Resync(view),
+    })
 }
 
 #[cfg(test)]

@@ -2,13 +2,20 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use coterie_core::command::{self, AddedFields as _, FieldSet, Query, QueryResult};
+use coterie_core::limits::SMALL_ANSWER_BYTES;
 use coterie_core::rights::{Intent, query_target};
 use coterie_core::{ErrorCode, Rejection};
+use coterie_env::Budget;
+use coterie_env::budget::SMALL_BYTES;
 use coterie_proto::peer;
 use coterie_replication::{ProposeError, Read, ReadKind};
+use tokio::time::Instant;
 
 use super::{Service, not_leader, with_refused};
+use crate::base::metering::charged;
+use crate::base::rejections::{check_answer_size, no_room};
 use crate::cluster;
 use crate::services::rights::Rights;
 use crate::transport::connection::Caller;
@@ -19,7 +26,7 @@ impl Service {
         use peer::query_response::Result as Answer;
         let (result, revision, stale_ms) = match self.read_queries(by, request).await {
             Ok(read) => {
-                let answers = read.answer.into_iter().map(queried).collect();
+                let answers = read.answer.into_iter().map(|answer| queried(answer, &by.answers)).collect();
                 (Answer::Answers(peer::Answers { answers }), read.revision.0, read.stale_ms)
             }
             Err(ProposeError::NotLeader(leader)) => (Answer::NotLeader(not_leader(leader)), 0, 0),
@@ -49,10 +56,13 @@ impl Service {
 
         let refused = take_refused_queries(&self.rights(by).in_group(&id.group), &mut queries);
         let span = self.context.router().tracer().forwarded("read", &request.span_contexts, &id, queries.len());
-        let read = local.read_all(&queries, kind, Duration::from_millis(request.timeout_ms)).await;
+        let (timeout, since) = (Duration::from_millis(request.timeout_ms), Instant::now());
+        let bytes_max = request.bytes_max.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
+        let read = local.read_all(&queries, kind, timeout, bytes_max).await;
         span.finish(&read);
 
         let mut read = read?;
+        self.wait_for_room(by, &read.answer, timeout.saturating_sub(since.elapsed())).await?;
         for answer in read.answer.iter_mut().filter(|_| !by.roles.member) {
             if let Ok(QueryResult::Registry(registry)) = answer {
                 // The answer is cut down by its own rules, which must be recent.
@@ -62,6 +72,23 @@ impl Service {
             }
         }
         Ok(Read { answer: with_refused(read.answer, refused), ..read })
+    }
+
+    /// Waits until answers may be encoded. Until then they share their values with the state.
+    async fn wait_for_room(
+        &self,
+        by: &Caller,
+        answers: &[Result<QueryResult, Rejection>],
+        timeout: Duration,
+    ) -> Result<(), Rejection> {
+        let bytes: usize = answers.iter().flatten().map(QueryResult::memory_bytes).sum();
+        if bytes <= SMALL_BYTES {
+            return Ok(());
+        }
+
+        let budget = &self.context.env().budgets.peer_answers;
+        check_answer_size(bytes, budget)?;
+        Box::pin(tokio::time::timeout(timeout, by.answers.room())).await.map_err(|_| no_room("answers", budget))
     }
 }
 
@@ -83,10 +110,14 @@ fn take_refused_queries(rights: &Rights<'_>, queries: &mut Vec<Query>) -> Vec<(u
     refused
 }
 
-fn queried(answer: Result<QueryResult, Rejection>) -> peer::Queried {
+fn queried(answer: Result<QueryResult, Rejection>, budget: &Budget) -> peer::Queried {
+    let encode = |answer: &QueryResult| match Bytes::from(command::encode(answer)) {
+        bytes if bytes.len() > SMALL_ANSWER_BYTES => charged(bytes, budget),
+        bytes => bytes,
+    };
     match answer {
         Ok(mut answer) => peer::Queried {
-            result: Some(peer::queried::Result::Answer(command::encode(&answer).into())),
+            result: Some(peer::queried::Result::Answer(encode(&answer))),
             sequences: answer.encode_added_fields(FieldSet::Version12).into(),
             fields_13: answer.encode_added_fields(FieldSet::Version13).into(),
         },

@@ -21,6 +21,7 @@ use tonic::Code;
 
 use crate::base::limits;
 use crate::services::peer::Service;
+use crate::transport::REACH_PATH;
 use crate::transport::connection::Caller;
 use crate::transport::link::server::LinkServer;
 use crate::transport::reverse_links::ReverseLinks;
@@ -81,7 +82,6 @@ async fn wait_to_reconnect(spread: &Spread, open_links: &ReverseLinks, slot: Dur
 
 async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName) -> Result<(), String> {
     let context = &service.context;
-    let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
     // Members send only application messages over this link, and have checked their senders.
     let (link, answers) = LinkServer::new(service.clone(), Caller::dialled_member());
     let own = Reached { member: context.config().local.name.to_string() };
@@ -92,10 +92,10 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
         side: context.peers().fork().wire_id(),
     };
     let answers = stream::once(ready(first)).chain(answers.filter_map(|frames| ready(frames.ok())));
-    let calls = context.peers().unless_silent(member, client.reach(answers)).await;
+    let calls = context.peers().open_stream(member, REACH_PATH, answers).await;
     let _open = open_links.count_link();
     let calls = match calls {
-        Ok(calls) => calls.into_inner(),
+        Ok(calls) => calls,
         // The member knows an address of this sidecar and dials it, which serves as well.
         Err(status) if status.code() == Code::PermissionDenied => {
             tokio::time::sleep(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX)).await;

@@ -2,25 +2,37 @@
 //!
 //! A stream starts with a view or the replayed events, and the replica's staleness. After that it carries only changes.
 
+use std::collections::VecDeque;
+
+use bytes::Bytes;
 use coterie_core::command::{self, Event, EventKind, QueueEvent, WatchScope};
-use coterie_core::{EventId, MemberId, MemberName, Primitive, PrimitiveKind, Token};
+use coterie_core::{ErrorCode, EventId, MemberId, MemberName, Primitive, PrimitiveKind, Revision, Token};
+use coterie_env::{Budget, Charge};
 use coterie_proto::peer;
 use coterie_replication::{Partition, WatchItem};
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use futures_util::stream::{self, Stream, StreamExt as _};
 use tonic::Status;
 
+use crate::base::grpc_streams;
+use crate::base::limits::SERVED_WATCH_BYTES;
+use crate::base::rejections::no_room_to_open;
 use crate::cluster::context::ClusterContext;
 use crate::routing::watch::PeerWatchFrame;
+use crate::routing::watch_sources::frames::ItemFrames;
 use crate::routing::watch_sources::replica::{ReplicaUpdate, ReplicaWatch, check_exists};
+use crate::transport::connection::Caller;
 use crate::transport::fork::Fork;
-
-pub(super) type WatchFrames = BoxStream<'static, Result<peer::WatchFrame, Status>>;
 
 pub(super) fn serve(
     context: &ClusterContext,
+    caller: &Caller,
     local: Partition,
     request: peer::WatchRequest,
-) -> Result<WatchFrames, Status> {
+) -> Result<impl Stream<Item = Bytes> + Send + use<>, Status> {
+    let open = &context.env().budgets.open;
+    if !caller.watches.has_room() && !open.has_room_beside_reserve() {
+        return Err(Status::resource_exhausted(no_room_to_open(ErrorCode::LimitReached, open).message));
+    }
     if request.generation.is_some_and(|generation| generation != local.generation()) {
         return Err(Status::unavailable("the replica of this partition is of another generation"));
     }
@@ -45,16 +57,24 @@ pub(super) fn serve(
     let scope = scope_of(&request, primitive.kind);
     let mut watch = context.router().replica_watches().open(&local, &primitive, scope.clone(), after);
     let (items, revision) = watch.drain();
-    let sidecar = Some(MemberName(request.watcher)).filter(|name| !name.0.is_empty());
-    let (reads_details, callers_fork) = (request.reads_details, request.side);
-    let served = Box::new(ServedWatch { local, watch, scope, sidecar, reads_details, fork, callers_fork });
-    let caught_up = request.wants_caught_up.then_some(PeerWatchFrame::CaughtUp(revision));
-    let first: Vec<_> = items.into_iter().flat_map(|item| served.frames(item)).chain(caught_up).collect();
+    let served = Box::new(ServedWatch {
+        local,
+        watch,
+        scope,
+        first: items.into(),
+        caught_up: request.wants_caught_up.then_some(revision),
+        sending: None,
+        sidecar: Some(MemberName(request.watcher)).filter(|name| !name.0.is_empty()),
+        reads_details: request.reads_details,
+        reads_view_start: request.reads_view_start,
+        fork,
+        callers_fork: request.side,
+        answers: caller.answers.clone(),
+        _charge: caller.watches.charge(SERVED_WATCH_BYTES),
+    });
 
-    let later = stream::unfold(served, |mut served| async move { Some((served.next().await?, served)) });
-    let frames = stream::iter([first]).chain(later).flat_map(stream::iter);
-    let encoded = frames.map(|frame| Ok(frame.encode()));
-    Ok(encoded.take_until(context.stopping().cancelled_owned()).boxed())
+    let frames = stream::unfold(served, |mut served| async move { Some((served.next().await?, served)) });
+    Ok(frames.take_until(context.stopping().cancelled_owned()))
 }
 
 fn scope_of(request: &peer::WatchRequest, kind: PrimitiveKind) -> WatchScope {
@@ -73,27 +93,51 @@ struct ServedWatch {
     local: Partition,
     watch: ReplicaWatch,
     scope: WatchScope,
+    /// The view or the replayed events, which reach the revision `caught_up`.
+    first: VecDeque<WatchItem>,
+    caught_up: Option<Revision>,
+    sending: Option<Box<ItemFrames>>,
     /// The caller. The first release does not name itself.
     sidecar: Option<MemberName>,
     reads_details: bool,
+    reads_view_start: bool,
     fork: Fork,
     callers_fork: u64,
+    answers: Budget,
+    _charge: Charge,
 }
 
 impl ServedWatch {
-    async fn next(&mut self) -> Option<Vec<PeerWatchFrame>> {
-        let frames = match self.watch.next().await? {
-            ReplicaUpdate::Item(item) => self.frames(item),
-            ReplicaUpdate::Staleness(stale_ms) => vec![PeerWatchFrame::Staleness(stale_ms)],
-        };
-        self.fork.accepts(self.callers_fork).then_some(frames)
+    /// Returns the next frame. It is encoded only once the caller's budget has room for it.
+    async fn next(&mut self) -> Option<Bytes> {
+        let frame = Box::new(self.next_frame().await?);
+        self.answers.room_for(frame.memory_bytes()).await;
+        self.fork.accepts(self.callers_fork).then(|| grpc_streams::frame(&frame.encode()))
     }
 
-    /// Returns the frames of an item; none for a task that is delivered on another sidecar.
-    fn frames(&self, item: WatchItem) -> Vec<PeerWatchFrame> {
-        match &item {
-            WatchItem::Event(event) if self.is_delivered_elsewhere(event) => Vec::new(),
-            _ => PeerWatchFrame::from_item(item, &self.scope),
+    async fn next_frame(&mut self) -> Option<PeerWatchFrame> {
+        loop {
+            if let Some(frame) = self.sending.as_mut().and_then(|frames| frames.next(&self.scope)) {
+                return Some(frame);
+            }
+            self.sending = None;
+
+            let item = match self.first.pop_front() {
+                Some(item) => item,
+                None => {
+                    self.first = VecDeque::new();
+                    if let Some(revision) = self.caught_up.take() {
+                        return Some(PeerWatchFrame::CaughtUp(revision));
+                    }
+                    match self.watch.next().await? {
+                        ReplicaUpdate::Item(item) => item,
+                        ReplicaUpdate::Staleness(stale_ms) => return Some(PeerWatchFrame::Staleness(stale_ms)),
+                    }
+                }
+            };
+            if !matches!(&item, WatchItem::Event(event) if self.is_delivered_elsewhere(event)) {
+                self.sending = Some(Box::new(ItemFrames::new(item, self.reads_view_start)));
+            }
         }
     }
 

@@ -9,13 +9,14 @@ use coterie_proto::peer::ProposeRequest;
 use coterie_proto::peer::frame::Body;
 use coterie_replication::Transport as _;
 use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{FuturesUnordered, Stream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::Peers;
 use super::dial::Http2Pings;
+use crate::base::grpc_streams::{self, Messages};
 use crate::base::limits;
 use crate::transport::link::client::{CallError, Link, is_urgent};
 use crate::transport::link::upload::as_upload;
@@ -123,6 +124,19 @@ impl Peers {
             }
         };
         self.observe(member, Box::pin(bounded))
+    }
+
+    /// Opens a stream to a peer that answers at once, as [`Self::unless_silent`] does.
+    pub(crate) async fn open_stream<T: prost::Message + Default + 'static>(
+        &self,
+        member: &MemberName,
+        path: &'static str,
+        requests: impl Stream<Item: prost::Message> + Send + 'static,
+    ) -> Result<Messages<T>, Status> {
+        let route = self.route(member).ok_or_else(|| Status::unavailable(super::no_address(member)))?;
+        let call = grpc_streams::call(route.main.channel.clone(), path, requests, limits::PEER_MESSAGE_BYTES_MAX);
+        drop(route);
+        self.unless_silent(member, call).await
     }
 
     /// Extends a timer that is meant for a fast network by two round trips to the most distant member.

@@ -64,15 +64,23 @@ impl Peers {
     }
 
     fn open_connection(&self, to: &Destination, route: u64, monitor: Monitor, pings: Http2Pings) -> PeerConnection {
-        let (client, link) = (self.grpc_client(to.clone(), monitor.clone(), pings), Link::new(self.0.fork.clone()));
+        let (channel, link) = (self.channel(to.clone(), monitor.clone(), pings), self.new_link());
         let is_for_uploads = pings == Http2Pings::Patient;
         let dialled = BuildHasherDefault::<DefaultHasher>::default().hash_one((&to.member, is_for_uploads));
         let opening = Opening { route, dialled, ..self.0.sender.opening() };
-        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
-        PeerConnection { client, link, monitor }
+        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(channel.clone(), opening, self.0.spread.clone())));
+        PeerConnection { client: client_of(channel.clone()), channel, link, monitor }
     }
 
     pub(super) fn grpc_client(&self, to: Destination, monitor: Monitor, pings: Http2Pings) -> PeerClient<Channel> {
+        client_of(self.channel(to, monitor, pings))
+    }
+
+    pub(super) fn new_link(&self) -> Link {
+        Link::new(self.0.fork.clone(), self.0.env.budgets.answers.clone())
+    }
+
+    fn channel(&self, to: Destination, monitor: Monitor, pings: Http2Pings) -> Channel {
         let peers = self.clone();
         let mut endpoint = Endpoint::from_static("http://peer.coterie.internal");
         let interval_ms = match pings {
@@ -85,7 +93,9 @@ impl Peers {
                 endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(interval).keep_alive_while_idle(true);
         }
 
-        let channel = endpoint
+        endpoint
+            // Frames that were under way to a dropped watch count as errors, and by default 1,024 close the connection.
+            .http2_max_local_error_reset_streams(None)
             .initial_stream_window_size(1 << 20)
             // Only the streams' own windows apply backpressure, so unread streams do not stop the link.
             .initial_connection_window_size(1 << 30)
@@ -95,10 +105,7 @@ impl Peers {
                     let connecting = monitor.clone().attach(Box::pin(peers.connect(&to, &monitor)));
                     tokio::time::timeout(peers.spread().stall_timeout(), connecting).await?.map(TokioIo::new)
                 }
-            }));
-        PeerClient::new(channel)
-            .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
+            }))
     }
 
     pub(super) async fn connect_direct(&self, member: &MemberName) -> io::Result<DialledStream> {
@@ -138,4 +145,10 @@ impl Peers {
         let handshake = connector.connect(tls::server_name(), stream).await;
         Ok(Box::new(handshake.inspect_err(|error| tls.note_failed_handshake(address, error))?))
     }
+}
+
+fn client_of(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel)
+        .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
 }

@@ -18,16 +18,20 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_core::{ErrorCode, Rejection};
+use coterie_env::Budget;
 use coterie_proto::peer::frame::Body;
-use coterie_proto::peer::peer_client::PeerClient;
 use coterie_proto::peer::{self, Frame, Frames, Opening};
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt as _};
 use tokio::sync::{mpsc, oneshot};
-use tonic::Streaming;
 use tonic::transport::Channel;
 
+use crate::base::grpc_streams::{self, Messages};
 use crate::base::limits;
+use crate::base::metering::admit_reply;
+use crate::transport::LINK_PATH;
 use crate::transport::fork::Fork;
+use crate::transport::link::failures::not_delivered;
 use crate::transport::link::queue::{Class, Queue, Reader};
 use crate::transport::link::upload::{Uploads, as_upload, may_be_outdated};
 use crate::transport::spread::Spread;
@@ -50,6 +54,8 @@ pub(in crate::transport) struct Link(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     fork: Fork,
+    /// The replies to messages count against it.
+    answers: Budget,
     queue: Queue<Frame>,
     pending: Mutex<BTreeMap<u64, PendingRequest>>,
     next_id: AtomicU64,
@@ -71,7 +77,7 @@ struct PendingRequest {
 enum Recipient {
     Call {
         answer: oneshot::Sender<Result<Body, CallError>>,
-        /// The peer holds resources for the call until it is answered or cancelled, as for an application's message.
+        /// The peer holds resources for the call until it is answered or cancelled, as for a message or a read.
         must_notify_cancel: bool,
     },
     /// The stream's owner bounds its messages in flight, and so the responses queued here.
@@ -81,6 +87,11 @@ enum Recipient {
 /// Returns whether a request is small, and must not wait behind others.
 pub(in crate::transport) fn is_urgent(request: &Body) -> bool {
     matches!(request, Body::Raft(_) | Body::KeepAlive(_))
+}
+
+/// Returns whether the peer drops a call whose caller has given up.
+pub(super) fn is_cancellable(request: &Body) -> bool {
+    matches!(request, Body::Message(_) | Body::Query(_))
 }
 
 impl Shared {
@@ -122,6 +133,21 @@ impl Shared {
         }
     }
 
+    /// Charges the reply to a message, or drops it if the senders read too slowly. A read has reserved its room.
+    fn admit(&self, mut response: Body) -> Body {
+        if let Body::Messaged(peer::Messaged { result: Some(peer::messaged::Result::Reply(reply)) }) = &mut response
+            && let Some(value) = reply.value.take()
+        {
+            reply.value = admit_reply(value, &self.answers);
+            if reply.value.is_none() {
+                let why = "the message was delivered, and its reply was dropped: more large replies arrive than their \
+                           senders read; send fewer at once";
+                return Body::Messaged(not_delivered(&Rejection::new(ErrorCode::Unknown, why)));
+            }
+        }
+        response
+    }
+
     /// Delivers the peer's frames to the pending calls and append streams.
     fn deliver(&self, frames: Vec<Frame>) {
         let (mut pending, mut uploads) = (self.pending(), self.uploads());
@@ -140,7 +166,7 @@ impl Shared {
                 (Some(Recipient::Call { .. }), body) => {
                     if let Some(PendingRequest { recipient: Recipient::Call { answer, .. }, .. }) = pending.remove(&id)
                     {
-                        drop(answer.send(Ok(body)));
+                        drop(answer.send(Ok(self.admit(body))));
                     }
                 }
                 // The caller is gone, or the frame is of a kind that no peer sends on an append stream.
@@ -151,9 +177,10 @@ impl Shared {
 }
 
 impl Link {
-    pub(in crate::transport) fn new(fork: Fork) -> Self {
+    pub(in crate::transport) fn new(fork: Fork, answers: Budget) -> Self {
         Self(Arc::new(Shared {
             fork,
+            answers,
             queue: Queue::new(limits::LINK_QUEUE_MAX, limits::LINK_QUEUE_BYTES_MAX),
             pending: Mutex::default(),
             next_id: AtomicU64::new(1),
@@ -163,7 +190,7 @@ impl Link {
     }
 
     /// Sends one request and waits for its response. Dropping the future cancels the call; the peer is notified only
-    /// for an application's message.
+    /// for an application's message, and for a read.
     pub(in crate::transport) async fn call(&self, body: Body, timeout: Duration) -> Result<Body, CallError> {
         self.call_until(body, tokio::time::sleep(timeout)).await
     }
@@ -171,7 +198,7 @@ impl Link {
     /// Like [`Link::call`], until `given_up` completes.
     pub(in crate::transport) async fn call_until(&self, body: Body, given_up: impl Future) -> Result<Body, CallError> {
         let (answer, answered) = oneshot::channel();
-        let recipient = Recipient::Call { answer, must_notify_cancel: matches!(body, Body::Message(_)) };
+        let recipient = Recipient::Call { answer, must_notify_cancel: is_cancellable(&body) };
         let entry = self.send(recipient, body)?;
         tokio::select! {
             biased;
@@ -228,10 +255,10 @@ impl Link {
     }
 
     /// Connects whenever there is something to send, until [`Link::close`].
-    pub(in crate::transport) async fn run(self, client: PeerClient<Channel>, mut opening: Opening, spread: Spread) {
+    pub(in crate::transport) async fn run(self, channel: Channel, mut opening: Opening, spread: Spread) {
         while !self.0.queue.is_closed() {
             self.0.queue.ready().await;
-            let why = self.connect(client.clone(), opening, spread.stall_timeout()).await;
+            let why = self.connect(channel.clone(), opening, spread.stall_timeout()).await;
             self.0.connected.store(false, Ordering::Relaxed);
             // Replace the reader, so that the ended connection takes no more frames.
             self.0.queue.reader();
@@ -242,10 +269,11 @@ impl Link {
     }
 
     /// Runs one connection, and returns why it ended.
-    async fn connect(&self, mut client: PeerClient<Channel>, opening: Opening, timeout: Duration) -> String {
+    async fn connect(&self, channel: Channel, opening: Opening, timeout: Duration) -> String {
         let outbound = Outbound { shared: self.0.clone(), reader: self.0.queue.reader(), opening: Some(opening) };
-        let inbound = match tokio::time::timeout(timeout, client.link(outbound)).await {
-            Ok(Ok(response)) => response.into_inner(),
+        let call = grpc_streams::call(channel, LINK_PATH, outbound, limits::PEER_MESSAGE_BYTES_MAX);
+        let inbound = match tokio::time::timeout(timeout, call).await {
+            Ok(Ok(inbound)) => inbound,
             Ok(Err(status)) => return status.message().to_owned(),
             Err(_) => return "not connected in time".to_owned(),
         };
@@ -273,16 +301,16 @@ impl Link {
     }
 
     /// Delivers the responses of a reverse link, and closes the link when they end.
-    pub(in crate::transport) async fn answered_by(self, inbound: Streaming<Frames>) {
+    pub(in crate::transport) async fn answered_by(self, inbound: Messages<Frames>) {
         let why = self.deliver_all(inbound).await;
         self.close();
         self.0.fail(&why);
     }
 
     /// Delivers all responses, and returns why they ended.
-    async fn deliver_all(&self, mut inbound: Streaming<Frames>) -> String {
+    async fn deliver_all(&self, mut inbound: Messages<Frames>) -> String {
         loop {
-            match inbound.message().await {
+            match inbound.try_next().await {
                 Ok(Some(frames)) if !self.0.fork.accepts(frames.side) => {
                     return "the peer belongs to another fork of the management group".to_owned();
                 }
@@ -404,8 +432,8 @@ impl Stream for Outbound {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 mod tests {
+    use coterie_core::RequestId;
     use coterie_core::command::{self, Command, Envelope, MapOp, Outcome};
-    use coterie_core::{ErrorCode, Rejection, RequestId};
     use futures_util::StreamExt as _;
 
     use super::*;
@@ -431,7 +459,7 @@ mod tests {
 
     #[tokio::test]
     async fn d11_a_call_that_no_connection_took_was_never_sent_and_never_will_be() {
-        let link = Link::new(Fork::default());
+        let link = Link::new(Fork::default(), Budget::default());
         assert!(matches!(link.call(raft(), SOON).await, Err(CallError::NeverSent(_))));
         let mut outbound = connect(&link).await;
         let next = link.call(raft(), LONG);
@@ -441,7 +469,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_is_notified_when_a_message_is_cancelled() {
-        let link = Link::new(Fork::default());
+        let link = Link::new(Fork::default(), Budget::default());
         let mut outbound = connect(&link).await;
         let message = || Body::Message(peer::Message::default());
         // The peer is not notified of a message that was never sent.
@@ -456,7 +484,7 @@ mod tests {
 
     #[tokio::test]
     async fn d11_a_call_that_was_taken_may_have_arrived_whether_it_times_out_or_the_link_breaks() {
-        let link = Link::new(Fork::default());
+        let link = Link::new(Fork::default(), Budget::default());
         let mut outbound = connect(&link).await;
         let (_, timed_out) = tokio::join!(sent(&mut outbound), link.call(raft(), SOON));
         assert!(matches!(timed_out, Err(CallError::Unanswered(_))));
@@ -478,7 +506,7 @@ mod tests {
         let upload = Body::Propose(peer::ProposeRequest { bodies, ..Default::default() });
 
         for (code, is_final) in [(ErrorCode::InvalidArgument, true), (ErrorCode::Overloaded, false)] {
-            let link = Link::new(Fork::default());
+            let link = Link::new(Fork::default(), Budget::default());
             let mut outbound = connect(&link).await;
             let (frames, _) = tokio::join!(sent(&mut outbound), link.call(upload.clone(), SOON));
 
@@ -496,7 +524,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_call_gets_the_answer_that_has_its_id() {
-        let link = Link::new(Fork::default());
+        let link = Link::new(Fork::default(), Budget::default());
         let mut outbound = connect(&link).await;
         let answer = |payload: &'static [u8]| {
             Body::RaftAnswer(peer::RaftAnswer { payload: Bytes::from_static(payload), error: String::new() })
@@ -515,7 +543,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_append_stream_gets_its_responses_in_order_and_its_end_reaches_the_peer() {
-        let link = Link::new(Fork::default());
+        let link = Link::new(Fork::default(), Budget::default());
         let mut outbound = connect(&link).await;
         let mut stream = link.open_append_stream(peer::LaneOpened::default()).unwrap();
         stream.send(Bytes::from_static(b"one")).unwrap();

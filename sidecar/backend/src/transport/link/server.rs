@@ -16,6 +16,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_env::spawn::BoxFuture;
@@ -32,6 +33,7 @@ use tonic::Status;
 use crate::base::limits;
 use crate::transport::connection::Caller;
 use crate::transport::fork::Fork;
+use crate::transport::link::client::is_cancellable;
 use crate::transport::link::failures::too_busy;
 use crate::transport::link::queue::{Class, Queue, Reader};
 
@@ -107,17 +109,17 @@ pub(crate) struct LinkServer<S> {
     opening: Option<Opening>,
     queue: Arc<Queue<Frame>>,
     append_streams: BTreeMap<u64, mpsc::Sender<Bytes>>,
-    /// The application messages in flight. Dropping a sender cancels its message.
-    messages: BTreeMap<u64, oneshot::Sender<Infallible>>,
+    /// The messages and reads in flight. Dropping a sender cancels its call.
+    cancels: BTreeMap<u64, oneshot::Sender<Infallible>>,
 }
 
 impl<S: LinkHandler> LinkServer<S> {
     /// Creates the server and the stream of its responses.
     pub(crate) fn new(service: S, by: Caller) -> (Self, Responses) {
-        let queue = Arc::new(Queue::new(limits::LINK_QUEUE_MAX, limits::LINK_QUEUE_BYTES_MAX));
+        let queue = Arc::new(Queue::new(limits::LINK_QUEUE_MAX, limits::LINK_ANSWERS_BYTES_MAX));
         let answers = Responses { fork: service.fork(), reader: queue.reader(), queue: queue.clone() };
-        let (append_streams, messages) = (BTreeMap::new(), BTreeMap::new());
-        (Self { service, by: Arc::new(by), opening: None, queue, append_streams, messages }, answers)
+        let (append_streams, cancels) = (BTreeMap::new(), BTreeMap::new());
+        (Self { service, by: Arc::new(by), opening: None, queue, append_streams, cancels }, answers)
     }
 
     /// Serves requests until either side ends the link.
@@ -129,7 +131,13 @@ impl<S: LinkHandler> LinkServer<S> {
         let mut calls = FuturesUnordered::new();
         let receipt_due = self.by.receipt_due.clone();
         let mut receipt = std::pin::pin!(receipt_due.notified());
+        let mut busy = Duration::ZERO;
         loop {
+            if busy >= limits::LINK_TURN {
+                tokio::task::yield_now().await;
+                busy = Duration::ZERO;
+            }
+
             let has_capacity = self.queue.has_capacity();
             tokio::select! {
                 biased;
@@ -139,8 +147,8 @@ impl<S: LinkHandler> LinkServer<S> {
                         break;
                     }
                 }
-                Some(Frame { id, body }) = calls.next(), if has_capacity && !calls.is_empty() => {
-                    self.messages.remove(&id);
+                Some(Frame { id, body }) = timed(calls.next(), &mut busy), if has_capacity && !calls.is_empty() => {
+                    self.cancels.remove(&id);
                     if !queue_response(&self.queue, Frame { id, body }) {
                         break;
                     }
@@ -162,7 +170,7 @@ impl<S: LinkHandler> LinkServer<S> {
                         match body {
                             Some(Body::LaneOpened(opened)) => self.open_append_stream(id, &opened),
                             Some(Body::Lane(payload)) => self.on_append(id, payload),
-                            Some(Body::LaneClosed(_)) => drop((self.append_streams.remove(&id), self.messages.remove(&id))),
+                            Some(Body::LaneClosed(_)) => drop((self.append_streams.remove(&id), self.cancels.remove(&id))),
                             Some(body @ (Body::Raft(_) | Body::KeepAlive(_))) => urgent.push(self.call(id, body)),
                             Some(body) if calls.len() < limits::LINK_CALLS_MAX => calls.push(self.call(id, body)),
                             Some(body) => {
@@ -183,17 +191,18 @@ impl<S: LinkHandler> LinkServer<S> {
 
     fn call(&mut self, id: u64, body: Body) -> impl Future<Output = Frame> + Send + use<S> {
         let (service, by, opening) = (self.service.clone(), Arc::clone(&self.by), self.opening);
-        let awaited = matches!(body, Body::Message(_)).then(|| {
+        let awaited = is_cancellable(&body).then(|| {
             let (awaited, cancelled) = oneshot::channel();
-            self.messages.insert(id, awaited);
+            self.cancels.insert(id, awaited);
             cancelled
         });
         async move {
             let answer = service.handle_call(&by, opening.as_ref(), body);
             let Some(cancelled) = awaited else { return Frame { id, body: answer.await } };
             let body = tokio::select! {
-                body = answer => body,
+                biased;
                 _ = cancelled => None,
+                body = answer => body,
             };
             Frame { id, body }
         }
@@ -229,6 +238,17 @@ impl<S: LinkHandler> LinkServer<S> {
     fn close_append_stream(&self, id: u64, error: String) {
         queue_response(&self.queue, Frame { id, body: Some(Body::LaneClosed(LaneClosed { error })) });
     }
+}
+
+/// Awaits a future, and adds the time for which it has occupied the thread to `busy`.
+async fn timed<F: Future + Unpin>(mut future: F, busy: &mut Duration) -> F::Output {
+    std::future::poll_fn(|context| {
+        let since = tokio::time::Instant::now();
+        let polled = Pin::new(&mut future).poll(context);
+        *busy += since.elapsed();
+        polled
+    })
+    .await
 }
 
 /// Feeds one append stream to its replica and queues the responses, until either side ends it.
@@ -269,7 +289,6 @@ fn queue_response(queue: &Queue<Frame>, frame: Frame) -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-    use std::time::Duration;
 
     use coterie_proto::peer;
     use tokio::sync::Semaphore;
@@ -569,9 +588,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_send_queue_pauses_reads_but_not_keep_alives() {
-        const MIB: usize = 1024 * 1024;
-        let most = limits::LINK_QUEUE_BYTES_MAX / MIB;
-        let mut link = Link::with_answers_of(MIB);
+        let most = 32;
+        let mut link = Link::with_answers_of(limits::LINK_ANSWERS_BYTES_MAX / most);
         link.send((0..2 * most as u64).map(|id| (id, read()))).await;
         link.send([(1_000, keep_alive())]).await;
         until(|| link.fake.keep_alives.load(Ordering::Relaxed) == 1).await;

@@ -218,7 +218,7 @@ impl Machine {
             id,
             session: joining.session,
             sidecar,
-            metadata: joining.metadata.clone(),
+            metadata: joining.metadata.clone().into(),
             zone: joining.zone.to_owned(),
             presence: joining.presence,
             candidate: joining.candidate,

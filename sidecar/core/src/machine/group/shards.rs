@@ -167,7 +167,7 @@ impl Group {
         };
         let mut members = self.owners(shards.iter());
         if matches!(selection, ShardSelection::Route(_)) {
-            members.iter_mut().for_each(|member| member.metadata.clear());
+            members.iter_mut().for_each(|member| member.metadata = Default::default());
         }
         let failures = shards.iter().filter_map(|view| all.failure(view.shard)).cloned().collect();
         ShardsView { count, rebalance_delay_ms: all.rebalance_delay_ms, shards, members, revision, failures }

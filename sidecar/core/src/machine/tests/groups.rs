@@ -14,7 +14,7 @@ fn s1_s4_a_join_creates_the_group_and_returns_the_member_and_the_group() {
     let member = &view.members[0];
     assert_eq!((member.id, member.session, member.sidecar.as_str()), (id, session, "pod-1"));
     assert_eq!((member.zone.as_str(), member.joined_ms), ("zone-a", 1_000));
-    assert_eq!(member.metadata, metadata(&[("port", "80")]));
+    assert_eq!(*member.metadata, metadata(&[("port", "80")]));
 }
 
 #[test]
@@ -175,8 +175,8 @@ fn metadata_is_replaced_and_published() {
     let new = metadata(&[("a", "b")]);
     let events = partition.events(op("workers", GroupOp::SetMetadata { member, metadata: new.clone(), if_term: None }));
     let [GroupEvent::Updated(view)] = events.as_slice() else { panic!("{events:?}") };
-    assert_eq!((view.id, &view.metadata), (member, &new));
-    assert_eq!(partition.view("workers").members[0].metadata, new);
+    assert_eq!((view.id, &*view.metadata), (member, &new));
+    assert_eq!(*partition.view("workers").members[0].metadata, new);
 }
 
 #[test]

@@ -344,7 +344,7 @@ fn watchers_of_shards_learn_the_new_metadata_of_an_owner() {
     let metadata = metadata(&[("port", "8080")]);
     let set = GroupOp::SetMetadata { member: members[1], metadata: metadata.clone(), if_term: None };
     let EventKind::Shards(event) = workers.send(op(GROUP, set)).remove(0).kind else { panic!("not of shards") };
-    assert_eq!((event.changes.len(), &event.members[0].metadata, workers.moves), (2, &metadata, 0));
+    assert_eq!((event.changes.len(), &*event.members[0].metadata, workers.moves), (2, &metadata, 0));
 }
 
 #[test]

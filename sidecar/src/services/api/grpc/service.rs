@@ -1,45 +1,39 @@
 //! Serves a table of gRPC methods that each take one request.
 //!
-//! The servers that tonic generates compile its request handling once for each method. Here the messages are boxed, so all
-//! methods share one copy. On the wire, a unary response is a stream of one message.
+//! The servers that tonic generates compile its request handling once for each method, and read a request before it can be
+//! refused. Here all methods share one copy. On the wire, a unary response is a stream of one message.
 
 use std::convert::Infallible;
 
 use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
 use coterie_core::Rejection;
-use futures_util::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
-use futures_util::stream::{BoxStream, StreamExt as _};
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::server::Grpc;
-use tonic::{Request, Response, Status};
+use coterie_env::budget::SMALL_BYTES;
+use coterie_proto::v1;
+use coterie_replication::Encoding;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
+use tonic::Status;
 
+use crate::base::grpc_streams::{self, MessageReader, coalesce, frame};
+use crate::base::metering::OnStall;
 use crate::services::api::call::{ParsedMetadata, RequestMetadata};
 use crate::services::api::error::to_status;
-use crate::services::api::ops::Ops;
+use crate::services::api::map_feed::MapMessage;
+use crate::services::api::ops::{Ops, admit_body};
 
-type Encode = dyn FnOnce(&mut EncodeBuf<'_>) -> Result<(), prost::EncodeError> + Send;
-type Serve = dyn FnOnce(Ops, ParsedMetadata) -> BoxFuture<'static, Result<AnyResponse, Rejection>> + Send;
-
-/// A response message of any type.
-pub(super) struct AnyMessage(Box<Encode>);
-
-impl AnyMessage {
-    fn new(message: impl prost::Message + 'static) -> Self {
-        Self(Box::new(move |buffer| message.encode(buffer)))
-    }
-}
-
-pub(super) type AnyResponse = Response<BoxStream<'static, Result<AnyMessage, Status>>>;
-
-/// A decoded request with the operation that serves it.
-pub(super) struct Call(pub(super) Box<Serve>);
+/// The operation that serves a request.
+pub(super) type Call = BoxFuture<'static, Result<Response, Rejection>>;
 
 pub(super) struct Method {
     pub(super) name: &'static str,
     /// The names of the request and the response, and whether the response is a stream.
     #[cfg(test)]
     pub(super) signature: (&'static str, &'static str, bool),
-    pub(super) decode: fn(&mut DecodeBuf<'_>) -> Result<Call, prost::DecodeError>,
+    pub(super) start: fn(Ops, ParsedMetadata, Bytes) -> Result<Call, Status>,
 }
 
 pub(super) struct Service {
@@ -50,71 +44,76 @@ pub(super) struct Service {
 
 impl Service {
     pub(super) fn add_to(&'static self, router: Router, ops: Ops) -> Router {
-        let service = tower::service_fn(move |request| self.serve(ops.clone(), request));
+        let service = tower::service_fn(move |request| {
+            let served = self.serve(ops.clone(), request);
+            async { Ok::<_, Infallible>(served.await.unwrap_or_else(Status::into_http)) }
+        });
         router.route_service(&format!("/{}/{{*method}}", self.name), service)
     }
 
-    async fn serve(
-        &self,
-        ops: Ops,
-        request: axum::extract::Request,
-    ) -> Result<axum::http::Response<tonic::body::Body>, Infallible> {
+    async fn serve(&self, ops: Ops, request: Request) -> Result<Response, Status> {
         let name = request.uri().path().splitn(3, '/').nth(2);
-        let Some(method) = self.methods.iter().find(|method| Some(method.name) == name) else {
-            return Ok(Status::unimplemented("").into_http());
-        };
+        let method = self.methods.iter().find(|method| Some(method.name) == name);
+        let method = method.ok_or_else(|| Status::unimplemented(""))?;
+        let call = RequestMetadata::from_headers(request.headers());
 
-        let run = tower::service_fn(|request: Request<Call>| {
-            let (metadata, _, Call(call)) = request.into_parts();
-            let response = call(ops.clone(), RequestMetadata::from_headers(&metadata.into_headers()));
-            response.map_err(to_status).boxed()
-        });
-        let mut grpc = Grpc::new(MethodCodec(method)).max_decoding_message_size(self.request_bytes_max);
-        Ok(grpc.server_streaming(run, request).boxed().await)
+        let mut reader = MessageReader::new(tonic::body::Body::new(request.into_body()), self.request_bytes_max);
+        let length = reader.length().await?.ok_or_else(|| Status::internal("the request has no message"))?;
+        let requests = &ops.backend().env.budgets.requests;
+        let mut charge = requests.charge(0);
+        admit_body(requests, &mut charge, length).inspect_err(|it| ops.count_rejection(it)).map_err(to_status)?;
+        let message = reader.take(length).await?;
+
+        // A response before the end of its request would make the server reset the stream.
+        if reader.length().await?.is_some() {
+            return Err(Status::internal("the request has more than one message"));
+        }
+        drop(reader);
+        (method.start)(ops.with_body(charge), call, message)?.await.map_err(to_status)
     }
 }
 
-pub(super) fn respond_once<T: prost::Message + 'static>(message: T) -> AnyResponse {
-    Response::new(tokio_stream::once(Ok(AnyMessage::new(message))).boxed())
+/// An item of a stream that is sent as a `T`.
+pub(super) trait StreamItem<T>: Send + 'static {
+    fn into_frame(self) -> Bytes;
 }
 
-pub(super) fn respond_with_stream<T: prost::Message + 'static>(messages: BoxStream<'static, T>) -> AnyResponse {
-    Response::new(messages.map(|message| Ok(AnyMessage::new(message))).boxed())
-}
-
-#[derive(Clone, Copy)]
-struct MethodCodec(&'static Method);
-
-impl Codec for MethodCodec {
-    type Encode = AnyMessage;
-    type Decode = Call;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        *self
-    }
-
-    fn decoder(&mut self) -> Self {
-        *self
+impl<T: prost::Message + 'static> StreamItem<T> for T {
+    fn into_frame(self) -> Bytes {
+        frame(&self)
     }
 }
 
-impl Encoder for MethodCodec {
-    type Item = AnyMessage;
-    type Error = Status;
-
-    fn encode(&mut self, AnyMessage(encode): AnyMessage, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        encode(buffer).map_err(|error| Status::internal(error.to_string()))
+impl StreamItem<v1::MapEvent> for MapMessage {
+    fn into_frame(self) -> Bytes {
+        self.encode(Encoding::Protobuf, frame)
     }
 }
 
-impl Decoder for MethodCodec {
-    type Item = Call;
-    type Error = Status;
+pub(super) fn respond_once<T: prost::Message>(message: T) -> Response {
+    let frame = frame(&message);
+    let on_stall = (frame.len() > SMALL_BYTES).then_some(OnStall::Evict);
+    respond(stream::iter([Ok(frame)]), on_stall)
+}
 
-    /// gRPC specifies `INTERNAL` for a request that cannot be parsed.
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Call>, Status> {
-        (self.0.decode)(buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
+pub(super) fn respond_with_stream<T: 'static>(
+    items: BoxStream<'static, impl StreamItem<T>>,
+    on_stall: OnStall,
+) -> Response {
+    respond_with_frames(items.map(StreamItem::into_frame).boxed(), on_stall)
+}
+
+fn respond_with_frames(frames: BoxStream<'static, Bytes>, on_stall: OnStall) -> Response {
+    respond(coalesce(frames).map(Ok), Some(on_stall))
+}
+
+pub(super) fn respond(
+    frames: impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
+    on_stall: Option<OnStall>,
+) -> Response {
+    let mut response = grpc_streams::respond(frames).map(Body::new);
+    if let Some(on_stall) = on_stall {
+        response.extensions_mut().insert(on_stall);
     }
+    response
 }

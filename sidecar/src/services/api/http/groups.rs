@@ -8,6 +8,7 @@ use coterie_proto::v1;
 use super::handler::{custom, prepare, respond, streaming, unary};
 use super::request::HttpRequest;
 use super::route::{Parameter, Route};
+use crate::base::metering::OnStall;
 use crate::base::rejections::invalid;
 use crate::services::api::ops::Ops;
 use crate::services::api::{error, sse};
@@ -92,11 +93,14 @@ async fn join(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {
         Some("stream") => true,
         Some(other) => return Err(invalid("presence", format_args!("is `{other}`; choose lease or stream"))),
     };
-    let (ops, call, _) = prepare(&ops, request);
+    let (ops, call, _) = prepare(ops, request);
     if !is_stream {
         return Ok(respond(route, ops.join(call, message).await));
     }
-    Ok(ops.join_stream(call, message).await.map_or_else(|rejection| error::problem(&rejection), sse::respond))
+    Ok(ops
+        .join_stream(call, message)
+        .await
+        .map_or_else(|rejection| error::problem(&rejection), |messages| sse::respond(messages, OnStall::Keep)))
 }
 
 /// Decodes a join from a client that can only GET, such as a browser's `EventSource`.

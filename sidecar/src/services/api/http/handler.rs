@@ -23,7 +23,7 @@ macro_rules! unary {
     ($operation:ident, $decode:expr) => {
         custom!(|ops, request: $crate::services::api::http::request::HttpRequest| async move {
             let (route, message) = (request.route, $decode(&request)?);
-            let (ops, call, _) = $crate::services::api::http::handler::prepare(&ops, request);
+            let (ops, call, _) = $crate::services::api::http::handler::prepare(ops, request);
             Ok($crate::services::api::http::handler::respond(route, ops.$operation(call, message).await))
         })
     };
@@ -36,10 +36,10 @@ macro_rules! streaming {
         streaming!($operation, $crate::services::api::http::request::HttpRequest::decode)
     };
     ($operation:ident, $decode:expr) => {
-        custom!(|ops, request| async move {
-            let message = $decode(&request)?;
-            let (ops, call, headers) = $crate::services::api::http::handler::prepare(&ops, request);
-            Ok($crate::services::api::sse::respond_to_get(&headers, ops.$operation(call, message).await))
+        custom!(|ops, request: $crate::services::api::http::request::HttpRequest| async move {
+            let (on_stall, message) = (request.route.on_stall(), $decode(&request)?);
+            let (ops, call, headers) = $crate::services::api::http::handler::prepare(ops, request);
+            Ok($crate::services::api::sse::respond_to_get(&headers, ops.$operation(call, message).await, on_stall))
         })
     };
 }
@@ -65,11 +65,11 @@ pub(super) fn serve(
     let method =
         Method::from_bytes(route.method.as_bytes()).ok().and_then(|method| MethodFilter::try_from(method).ok());
     on(method.expect("routes use standard methods"), move |State(ops): State<Ops>, request: Request| async move {
-        let handled =
-            match HttpRequest::read(route, request, |timeout_ms| ops.admit_request(route.class, timeout_ms)).await {
-                Ok(request) => function(ops.clone(), request).await,
-                Err(rejection) => Err(rejection),
-            };
+        let take_permit = |timeout_ms| ops.admit_request(route.class, timeout_ms);
+        let handled = match HttpRequest::read(route, request, &ops.backend().env.budgets.requests, take_permit).await {
+            Ok((request, charge)) => function(ops.clone().with_body(charge), request).await,
+            Err(rejection) => Err(rejection),
+        };
         handled.unwrap_or_else(|rejection| {
             ops.count_rejection(&rejection);
             error::problem(&rejection)
@@ -79,7 +79,7 @@ pub(super) fn serve(
 
 /// Moves the request's permit into the operations and drops its body. An operation that waits for a long time can then
 /// release both.
-pub(super) fn prepare(ops: &Ops, request: HttpRequest) -> (Ops, ParsedMetadata, HeaderMap) {
+pub(super) fn prepare(ops: Ops, request: HttpRequest) -> (Ops, ParsedMetadata, HeaderMap) {
     (ops.with_permit(request.permit), RequestMetadata::from_headers(&request.headers), request.headers)
 }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody as _};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts as _, Path, Query, Request};
 use axum::http::{HeaderMap, header};
 use coterie_core::limits::REQUEST_BYTES_MAX;
 use coterie_core::{ErrorCode, Rejection, validate};
+use coterie_env::{Budget, Charge};
 use coterie_proto::reflect::{Reflect, Slot, Value};
 use futures_util::StreamExt as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -18,7 +19,7 @@ use super::route::{BodyFormat, CONFIRM, Route, query_name};
 use crate::base::rejections::invalid;
 use crate::services::api::call::{RequestMetadata, not_a_number};
 use crate::services::api::json;
-use crate::services::api::ops::RequestPermit;
+use crate::services::api::ops::{RequestPermit, admit_body};
 
 /// The characters that are percent-encoded in a query's value: all but the unreserved ones of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -36,12 +37,13 @@ pub(super) struct HttpRequest {
 }
 
 impl HttpRequest {
-    /// Reads a request. If it has a body, calls `take_permit` with its timeout first, which bounds the buffered bodies.
+    /// Reads a request. If it has a body, calls `take_permit` with its timeout first, and charges the body to `requests`.
     pub(super) async fn read(
         route: &'static Route,
         request: Request,
+        requests: &Budget,
         take_permit: impl FnOnce(u64) -> Result<Arc<RequestPermit>, Rejection>,
-    ) -> Result<Self, Rejection> {
+    ) -> Result<(Self, Charge), Rejection> {
         let (mut parts, body) = request.into_parts();
         let path = match Path::from_request_parts(&mut parts, &()).await {
             Ok(Path(path)) => path,
@@ -61,14 +63,14 @@ impl HttpRequest {
                 return Err(invalid(&name, "is given twice"));
             }
         }
-        let headers = parts.headers;
+        let (headers, mut charge) = (parts.headers, requests.charge(0));
         if body.is_end_stream() {
-            return Ok(Self { route, headers, permit: None, path, query, body: None });
+            return Ok((Self { route, headers, permit: None, path, query, body: None }, charge));
         }
         let timeout_ms = RequestMetadata::from_headers(&headers)?.timeout_ms;
         let permit = Some(take_permit(timeout_ms)?);
-        let body = Some(read_body(&headers, body, timeout_ms).await?);
-        Ok(Self { route, headers, permit, path, query, body })
+        let body = Some(read_body(&headers, body, timeout_ms, |bytes| admit_body(requests, &mut charge, bytes)).await?);
+        Ok((Self { route, headers, permit, path, query, body }, charge))
     }
 
     /// Returns a path parameter.
@@ -224,32 +226,49 @@ fn parse_parameter(name: &str, text: &str, slot: Slot<'_>) -> Result<(), Rejecti
 const DISCARDED_BYTES_MAX: usize = 16 * REQUEST_BYTES_MAX;
 
 /// Reads a body within the request's timeout, so that a slow client cannot hold a request permit for longer.
-async fn read_body(headers: &HeaderMap, body: Body, timeout_ms: u64) -> Result<Bytes, Rejection> {
-    let too_large = || {
+async fn read_body(
+    headers: &HeaderMap,
+    body: Body,
+    timeout_ms: u64,
+    mut admit: impl FnMut(usize) -> Result<(), Rejection>,
+) -> Result<Bytes, Rejection> {
+    let mut check = |bytes| {
+        if bytes <= REQUEST_BYTES_MAX {
+            return admit(bytes);
+        }
         let message = format!("the body has more than {REQUEST_BYTES_MAX} bytes, which is the limit of one request");
-        Rejection::new(ErrorCode::TooLarge, message)
+        Err(Rejection::new(ErrorCode::TooLarge, message))
     };
-    let announced = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-    if announced.and_then(|text| text.parse::<usize>().ok()).is_some_and(|bytes| bytes > REQUEST_BYTES_MAX) {
+    let (mut chunks, timeout) = (body.into_data_stream(), Duration::from_millis(timeout_ms));
+
+    let announced = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    if let Err(rejection) = check(announced.unwrap_or(0)) {
         // A client that sends `Expect: 100-continue` reads the response first. Any other client would find the
         // connection closed while it writes, and miss the error.
         if !headers.contains_key(header::EXPECT) {
-            let _ = tokio::time::timeout(Duration::from_millis(timeout_ms), discard(body)).await;
+            let _ = tokio::time::timeout(timeout, discard(chunks)).await;
         }
-        return Err(too_large());
+        return Err(rejection);
     }
-    match tokio::time::timeout(Duration::from_millis(timeout_ms), to_bytes(body, REQUEST_BYTES_MAX)).await {
-        Ok(read) => read.map_err(|_| too_large()),
-        Err(_) => {
-            let message = format!("the body did not arrive within {timeout_ms} ms; nothing was applied");
-            Err(Rejection::new(ErrorCode::DeadlineExceeded, message))
+
+    let read = async {
+        let mut body = Vec::with_capacity(announced.unwrap_or(0));
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|error| invalid("body", format_args!("cannot be read: {error}")))?;
+            check(body.len() + chunk.len())?;
+            body.extend_from_slice(&chunk);
         }
-    }
+        Ok(body.into())
+    };
+    tokio::time::timeout(timeout, read).await.unwrap_or_else(|_| {
+        let message = format!("the body did not arrive within {timeout_ms} ms; nothing was applied");
+        Err(Rejection::new(ErrorCode::DeadlineExceeded, message))
+    })
 }
 
 /// Reads and drops a body, up to [`DISCARDED_BYTES_MAX`].
-async fn discard(body: Body) {
-    let (mut chunks, mut bytes) = (body.into_data_stream(), 0);
+async fn discard(mut chunks: BodyDataStream) {
+    let mut bytes = 0;
     while let Some(Ok(chunk)) = chunks.next().await
         && bytes < DISCARDED_BYTES_MAX
     {
@@ -273,13 +292,16 @@ mod tests {
     fn read(uri: Uri) -> Result<HttpRequest, Rejection> {
         let request = Request::builder().uri(uri).body(Body::empty()).unwrap();
         let take_permit = |_| panic!("a request without a body takes its permit later");
-        HttpRequest::read(&ROUTE, request, take_permit).now_or_never().expect("there is no body to wait for")
+        HttpRequest::read(&ROUTE, request, &Budget::default(), take_permit)
+            .now_or_never()
+            .expect("there is no body to wait for")
+            .map(|(request, _)| request)
     }
 
     #[tokio::test]
     async fn a_body_beyond_the_limit_is_too_large() {
         let body = Body::from(vec![b' '; REQUEST_BYTES_MAX + 1]);
-        let rejection = read_body(&HeaderMap::new(), body, 5_000).await.unwrap_err();
+        let rejection = read_body(&HeaderMap::new(), body, 5_000, |_| Ok(())).await.unwrap_err();
         assert_eq!(rejection.code, ErrorCode::TooLarge);
         let announced = HeaderMap::from_iter([(header::CONTENT_LENGTH, HeaderValue::from(REQUEST_BYTES_MAX + 1))]);
         let (sender, receiver) = tokio::sync::mpsc::channel(1);
@@ -290,7 +312,7 @@ mod tests {
             }
             drop(sender);
         };
-        let (rejected, ()) = tokio::join!(read_body(&announced, body, 5_000), writing);
+        let (rejected, ()) = tokio::join!(read_body(&announced, body, 5_000, |_| Ok(())), writing);
         assert_eq!(
             rejected.unwrap_err().code,
             ErrorCode::TooLarge,
@@ -301,11 +323,11 @@ mod tests {
     #[tokio::test]
     async fn d12_a_body_that_does_not_arrive_times_out_at_the_deadline() {
         let never = || Body::from_stream(futures_util::stream::pending::<Result<Bytes, std::io::Error>>());
-        let rejection = read_body(&HeaderMap::new(), never(), 1).await.unwrap_err();
+        let rejection = read_body(&HeaderMap::new(), never(), 1, |_| Ok(())).await.unwrap_err();
         assert_eq!(rejection.code, ErrorCode::DeadlineExceeded);
         let request = Request::builder().uri("/v1/groups").header("coterie-timeout-ms", "7").body(never()).unwrap();
         let overloaded = |timeout_ms| Err(Rejection::new(ErrorCode::Overloaded, format!("{timeout_ms}")));
-        let rejection = HttpRequest::read(&ROUTE, request, overloaded).await.err().unwrap();
+        let rejection = HttpRequest::read(&ROUTE, request, &Budget::default(), overloaded).await.err().unwrap();
         assert_eq!((rejection.code, rejection.message.as_str()), (ErrorCode::Overloaded, "7"));
     }
 

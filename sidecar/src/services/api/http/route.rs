@@ -11,6 +11,7 @@
 use axum::http::StatusCode;
 use axum::routing::MethodRouter;
 
+use crate::base::metering::OnStall;
 use crate::services::api::ops::{OperationClass, Ops};
 
 /// Builds the axum handler of a route. The macros in `handler.rs` produce these functions.
@@ -196,4 +197,11 @@ impl Route {
 /// Returns the characters of a field's name as a query parameter.
 pub fn query_name(field: &str) -> impl Iterator<Item = char> {
     field.chars().map(|letter| if letter == '_' { '-' } else { letter })
+}
+
+impl Route {
+    /// Returns what may happen to its stream if that is not read. Only a watch holds no claim.
+    pub(super) fn on_stall(&self) -> OnStall {
+        if self.path.ends_with("/watch") { OnStall::Evict } else { OnStall::Keep }
+    }
 }

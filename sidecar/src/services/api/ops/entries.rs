@@ -134,8 +134,7 @@ impl Ops {
 
         let query = Query::Entry { map: location.map_name(), key: key.as_str().into() };
         let location = self.locate_for_read(location, kind, caller.deadline).await?;
-        let mut reads = self.backend().router.read_all(&location.partition, vec![query], kind, caller.deadline).await;
-        entry_response(key, reads.pop().expect("one result for each query"))
+        entry_response(key, self.backend().router.read(&location.partition, query, kind, caller.deadline).await)
     }
 
     /// Returns whether a get can join a batch. If so, resolves the fence that it must record, and removes any other.

@@ -8,7 +8,6 @@ use coterie_proto::v1;
 use coterie_proto::v1::group_event::Kind as Change;
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::{Caller, OperationClass, Ops, Result, is_unanswered, read_kind, unconfirmed_absence, unexpected_reply};
@@ -21,6 +20,7 @@ use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert::{self, Freshness};
 use crate::services::api::feed::{self, EventOrder, GroupFeed, JoinFeed, ViewKind};
+use crate::services::api::ops::WatchPermit;
 
 impl Ops {
     /// Creates a group.
@@ -296,7 +296,7 @@ impl Ops {
         location: &PrimitiveLocation,
         scope: WatchScope,
         kind: ViewKind,
-        permit: OwnedSemaphorePermit,
+        permit: WatchPermit,
         deadline: Deadline,
     ) -> Result<BoxStream<'static, v1::GroupEvent>> {
         let read = match scope {

@@ -8,16 +8,17 @@ use coterie_proto::v1;
 use coterie_proto::v1::map_event::Kind;
 use coterie_replication::ReadKind;
 use futures_util::stream::{BoxStream, StreamExt as _};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::fences::{check_fence, is_recorded_by_map, map_command};
 use super::{Caller, OperationClass, Ops, Result, is_unanswered, unexpected_reply};
 use crate::base::limits::BACKOFF_MS_MIN;
+use crate::base::rejections::no_room;
 use crate::base::session_state::SessionState;
 use crate::routing::location::PrimitiveLocation;
 use crate::routing::watch::{Watch, WatchUpdate};
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::map_feed::{MapFeed, MapMessage};
+use crate::services::api::ops::WatchPermit;
 
 impl Ops {
     /// Creates a map.
@@ -62,14 +63,13 @@ impl Ops {
         &self,
         call: ParsedMetadata,
         request: v1::WatchMapRequest,
-    ) -> Result<BoxStream<'static, v1::MapEvent>> {
+    ) -> Result<BoxStream<'static, MapMessage>> {
         let messages = self.run("watch_map", call, OperationClass::Ordinary, async |caller| {
             let permit = self.watch_permit()?;
             let location = self.locate(PrimitiveKind::Map, &request.map, &request.partition_group)?;
             self.watch_map_at(&caller, &location, request, permit).await
         });
-        let messages = messages.await?.map(MapMessage::message);
-        Ok(messages.take_until(self.backend().stopping.clone().cancelled_owned()).boxed())
+        Ok(messages.await?.take_until(self.backend().stopping.clone().cancelled_owned()).boxed())
     }
 
     /// Watches a located map. The caller must end the stream when the process stops.
@@ -78,7 +78,7 @@ impl Ops {
         caller: &Caller,
         location: &PrimitiveLocation,
         request: v1::WatchMapRequest,
-        permit: OwnedSemaphorePermit,
+        permit: WatchPermit,
     ) -> Result<BoxStream<'static, MapMessage>> {
         let v1::WatchMapRequest { map: _, partition_group: _, prefix, after, fence } = request;
         validate::prefix("prefix", &prefix)?;
@@ -95,14 +95,15 @@ impl Ops {
             true => None,
             false => router.resume_position(partition, &after, caller.deadline).await?,
         };
-        let scope = WatchScope::of_prefix(&prefix);
+        let (scope, answers) = (WatchScope::of_prefix(&prefix), self.backend().env.budgets.answers.clone());
         let feed = if let Some(position) = position {
             let watch = router.watch(partition, primitive, scope, Some(position)).await?;
-            MapFeed::new(watch, prefix, Some(position))
+            MapFeed::new(watch, prefix, Some(position), answers)
         } else {
             let (watch, view, state) = self.watch_with_fresh_view(caller, partition, primitive, &scope).await?;
             let kind = if after.is_empty() { Kind::Snapshot } else { Kind::Resync };
-            MapFeed::new(watch, prefix, None).starting_with(view, kind, state)
+            let rest = watch.take_view_rest();
+            MapFeed::new(watch, prefix, None, answers).starting_with((view, rest), kind, state)
         };
         let messages = feed.into_stream(permit);
         if *is_settled {
@@ -140,6 +141,7 @@ impl Ops {
                 Ok(Some(view)) if view.revision >= min_revision => return Ok((watch, view, state)),
                 // The replica lags.
                 Ok(_) => tokio::time::sleep(Duration::from_millis(BACKOFF_MS_MIN)).await,
+                Err(_) if watch.awaits_room() => return Err(no_room("views", &self.backend().env.budgets.views)),
                 Err(_) => break,
             }
             _previous = Some(watch);

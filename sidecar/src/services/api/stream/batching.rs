@@ -62,7 +62,7 @@ pub(super) enum Completion {
     Submitted(SubmittedTask),
     /// The task is a duplicate, whose status must be read. The other operations of the batch do not wait for that.
     Duplicate(BoxFuture<'static, Result<SubmittedTask, Rejection>>),
-    /// The get must record its token first. The other operations of the batch do not wait for that.
+    /// The get must record its token first, or wait for room for its value. The other operations of the batch do not wait for that.
     Deferred(BoxFuture<'static, Response>),
 }
 
@@ -268,14 +268,26 @@ async fn read(ops: Ops, batch: Batch<BatchedRead>) -> Vec<CompletedOperation> {
         pending.push((ticket, key, fenced));
     }
     let started = Instant::now();
-    let answers = ops.backend().router.read_all(&batch.partition, queries, batch.kind, deadline).await;
+    let answers = ops.backend().router.read_all(&batch.partition, &queries, batch.kind, deadline).await;
     let latency = started.elapsed();
-    let done = pending.into_iter().zip(answers).map(|((ticket, key, fenced), answer)| {
-        let is_unrecorded = || answer.as_ref().is_ok_and(|read| matches!(read.answer, QueryResult::FenceUnrecorded));
-        if let Some(request) = fenced.filter(|_| is_unrecorded()) {
-            let (ops, call) = (ops.clone(), ticket.call);
-            let recording = async move { response(ops.get_entry(Ok(call), *request).await, Response::Get) };
-            return ticket.complete(Completion::Deferred(Box::pin(recording)), &spans);
+    let done = pending.into_iter().zip(queries).zip(answers).map(|(((ticket, key, fenced), query), answer)| {
+        match (answer.as_ref().map(|read| &read.answer), fenced) {
+            (Ok(QueryResult::FenceUnrecorded | QueryResult::Withheld(_)), Some(request)) => {
+                let (ops, call) = (ops.clone(), ticket.call);
+                let recording = async move { response(ops.get_entry(Ok(call), *request).await, Response::Get) };
+                return ticket.complete(Completion::Deferred(Box::pin(recording)), &spans);
+            }
+            (Ok(&QueryResult::Withheld(bytes)), None) => {
+                let (ops, partition, kind) = (ops.clone(), batch.partition.clone(), batch.kind);
+                let again = async move {
+                    let read = ops.backend().router.read_withheld(&partition, query, kind, Some(bytes), deadline).await;
+                    let entry = entries::entry_response(key, read);
+                    ops.count("get_entry", started.elapsed(), &entry);
+                    response(entry, Response::Get)
+                };
+                return ticket.complete(Completion::Deferred(Box::pin(again)), &spans);
+            }
+            _ => {}
         }
 
         let entry = entries::entry_response(key, answer);

@@ -47,7 +47,7 @@ impl OperationStream {
         let (ops, is_in_window) = (self.ops.clone(), request.wait_ms == 0);
         ops.check_state(OperationClass::Ordinary)?;
         let permit = match is_in_window {
-            true => Either::Left(ops.admit_operation(0)?),
+            true => Either::Left(ops.admit_operation()?),
             false => Either::Right(ops.admit_request(OperationClass::WaitingAcquire, call.timeout_ms)?),
         };
         let location = self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
@@ -123,7 +123,7 @@ impl OperationStream {
     ) -> Result<(), Rejection> {
         let ops = self.ops.clone();
         ops.check_state(OperationClass::Upkeep)?;
-        let permit = match ops.admit_operation(0) {
+        let permit = match ops.admit_operation() {
             Ok(permit) => Either::Left(permit),
             Err(_) => Either::Right(ops.admit_request(OperationClass::Upkeep, call.timeout_ms)?),
         };

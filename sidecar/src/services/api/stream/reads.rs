@@ -3,11 +3,14 @@
 use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
+use coterie_replication::Encoding;
 use futures_util::stream::StreamExt as _;
 use tokio::time::Instant;
 
 use super::batching::OperationTicket;
 use super::{OperationStream, WatchMessage};
+use crate::base::grpc_streams::{PREFIX_BYTES, frame};
+use crate::services::api::map_feed::MapMessage;
 
 impl OperationStream {
     pub(super) fn start_list(
@@ -67,7 +70,8 @@ impl OperationStream {
             let opened = ops.watch_map_at(&caller, &location, request, permit).await;
             span.finish(&opened);
             ops.count("watch_map", started.elapsed(), &opened);
-            Ok(opened?.map(WatchMessage::Map).boxed())
+            let encode = |message: MapMessage| message.encode(Encoding::Protobuf, frame).slice(PREFIX_BYTES..);
+            Ok(opened?.map(encode).map(WatchMessage::Map).boxed())
         })
     }
 }

@@ -104,7 +104,7 @@ impl OperationStream {
         self.ops.check_state(OperationClass::Ordinary).ok()?;
         let group = self.locations.find(&self.ops, PrimitiveKind::Group, group, partition_group).ok()?;
         let address = self.ops.batchable_queue(&group, queue)?;
-        let ticket = OperationTicket { id, bytes, call, _capacity: self.ops.admit_operation(bytes).ok()? };
+        let ticket = OperationTicket { id, bytes, call, _capacity: self.ops.admit_operation().ok()? };
         Some((ticket, group, address))
     }
 }

@@ -1,6 +1,6 @@
 use coterie_core::MapName;
-use coterie_core::command::{Entry, EventKind, MapEvent, MapView};
-use coterie_core::limits::WATCHER_QUEUE_MAX;
+use coterie_core::command::{Entry, EventKind, MapEvent};
+use coterie_core::limits::WATCHER_QUEUE_BYTES_MAX;
 
 use super::*;
 use crate::routing::watch_sources::inbox::SourceUpdate;
@@ -17,16 +17,16 @@ fn put(revision: u64) -> UpstreamInput {
 
 fn empty_map() -> UpstreamInput {
     let view = MapView { entries: Default::default(), revision: Revision(1), last_event: EventId::default() };
-    UpstreamInput::View(Some(PrimitiveView::Map(view)))
+    UpstreamInput::View(Some(PrimitiveView::Map(view)), None)
 }
 
 fn add(upstreams: &mut Upstreams, id: u64, after: Option<EventId>) -> (Arc<Inbox>, Option<UpstreamRequest>) {
     let inbox = Arc::default();
-    (Arc::clone(&inbox), upstreams.add(id, inbox, after, "one".into()))
+    (Arc::clone(&inbox), upstreams.add(id, inbox, after, "one".into(), false))
 }
 
 fn receive(upstreams: &mut Upstreams, id: u64, inputs: impl IntoIterator<Item = UpstreamInput>) {
-    inputs.into_iter().for_each(|input| upstreams.receive(id, input, &Arc::default()));
+    inputs.into_iter().for_each(|input| upstreams.receive(id, input, &UpstreamBudgets::default()));
 }
 
 fn read(inbox: &Inbox) -> Vec<String> {
@@ -85,13 +85,10 @@ fn a_watcher_that_resumes_from_the_past_shares_the_stream_once_it_has_caught_up(
 }
 
 #[test]
-fn a_slow_watcher_overflows_alone_and_not_from_replayed_events() {
-    let (upstreams, many) = (&mut Upstreams::default(), WATCHER_QUEUE_MAX as u64 + 1);
+fn a_slow_watcher_overflows_alone() {
+    let upstreams = &mut Upstreams::default();
     let [slow, fast] = [1, 2].map(|id| add(upstreams, id, after(0)).0);
-    receive(upstreams, 1, (1..=many).map(put).chain([UpstreamInput::CaughtUp(Revision(many))]));
-    assert_eq!(read(&fast).len() as u64, many);
-
-    for revision in many + 1..=2 * many {
+    for revision in 1..=(WATCHER_QUEUE_BYTES_MAX / size_of::<Event>()) as u64 {
         receive(upstreams, 1, [put(revision)]);
         assert_eq!(read(&fast), [revision.to_string()]);
     }

@@ -8,7 +8,6 @@ use coterie_core::command::{
 use coterie_core::limits::{ATTEMPTS_DEFAULT, SEQUENCE_ATTEMPTS_DEFAULT};
 use coterie_core::{ErrorCode, MemberId, Rejection, TaskId, names, validate, version};
 use coterie_proto::v1;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{OperationClass, Ops, Result, read_state, unexpected_reply};
 use crate::applications::tasks::QueueAddress;
@@ -17,6 +16,7 @@ use crate::base::rejections::invalid;
 use crate::services::api::backend::Backend;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert;
+use crate::services::api::ops::WatchPermit;
 
 /// A submission whose command is being written.
 pub(in crate::services::api) struct PendingSubmission {
@@ -104,7 +104,7 @@ pub(in crate::services::api) struct SubmittedTask {
     status: TaskStatus,
     deadline: Deadline,
     /// Set if the producer waits for the result: its permit among the watches.
-    waiting: Option<OwnedSemaphorePermit>,
+    waiting: Option<WatchPermit>,
 }
 
 impl SubmittedTask {

@@ -1,0 +1,118 @@
+//! Bounds the writes in flight whose reply is the view of one group.
+//!
+//! The reply to a write cannot be withheld, as the answer to a read can. But it is about as large as the previous one. So
+//! each such write reserves that size, and a burst of joins has few copies of a large group at a time.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use coterie_core::command::{Command, GroupOp, Reply};
+use coterie_core::{ErrorCode, GroupName, PartitionId, Rejection};
+use coterie_env::{Budget, Charge, Env};
+
+use crate::base::deadline::Deadline;
+use crate::base::rejections::no_room;
+
+/// The size of the views of one group that may be on their way.
+const VIEWS_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// What a write reserves before any has returned, so that two go ahead.
+const UNKNOWN_BYTES: usize = VIEWS_BYTES_MAX / 2;
+/// The least that a write reserves. It allows for the members that the writes in flight add.
+const VIEW_BYTES_MIN: usize = VIEWS_BYTES_MAX / 32;
+
+type Address = (PartitionId, GroupName);
+
+/// The groups with such writes in flight.
+#[derive(Default)]
+pub(super) struct GroupTurns(Mutex<BTreeMap<Address, Arc<GroupWrites>>>);
+
+struct GroupWrites {
+    budget: Budget,
+    /// The size of the last reply; 0 before the first.
+    view_bytes: AtomicUsize,
+}
+
+/// One write's turn.
+pub(super) struct GroupTurn<'a> {
+    turns: &'a GroupTurns,
+    address: Address,
+    writes: Option<Arc<GroupWrites>>,
+    charge: Option<Charge>,
+}
+
+/// Returns the group whose view an application's command gets as its reply. Releases of a leadership never wait.
+pub(super) fn viewed_group(command: &Command) -> Option<&GroupName> {
+    let Command::Group { name, op } = command else { return None };
+    let is_viewed = matches!(
+        op,
+        GroupOp::Create { .. }
+            | GroupOp::Configure { .. }
+            | GroupOp::Join { .. }
+            | GroupOp::SetMetadata { .. }
+            | GroupOp::StepDown { .. }
+            | GroupOp::Promote { .. }
+            | GroupOp::Evict { .. }
+            | GroupOp::SetCandidate { .. }
+    );
+    is_viewed.then_some(name)
+}
+
+impl GroupTurns {
+    /// Waits until a write may be sent.
+    pub(super) async fn take(
+        &self,
+        address: Address,
+        env: &Env,
+        deadline: Deadline,
+    ) -> Result<GroupTurn<'_>, Rejection> {
+        let new = || Arc::new(GroupWrites { budget: Budget::new(VIEWS_BYTES_MAX), view_bytes: 0.into() });
+        let writes = Arc::clone(self.groups().entry(address.clone()).or_insert_with(new));
+        let mut turn = GroupTurn { turns: self, address, writes: Some(writes), charge: None };
+        let writes = turn.writes.as_deref().expect("it was just set");
+
+        let view_bytes = || writes.view_bytes.load(Ordering::Relaxed);
+        let waiting = async {
+            writes.budget.room().await;
+            let charge = writes.budget.charge(if view_bytes() == 0 { UNKNOWN_BYTES } else { view_bytes() });
+            env.budgets.answers.room_for(view_bytes().saturating_sub(VIEW_BYTES_MIN)).await;
+            charge
+        };
+        let charge = tokio::time::timeout(deadline.remaining(env), waiting).await.map_err(|_| match view_bytes() {
+            0 => {
+                Rejection::new(ErrorCode::NoQuorum, "earlier writes to this group have no answer; nothing was applied")
+            }
+            _ => no_room("answers", &env.budgets.answers),
+        })?;
+        turn.charge = Some(charge);
+        Ok(turn)
+    }
+
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<Address, Arc<GroupWrites>>> {
+        self.0.lock().expect("no panic while the lock is held")
+    }
+}
+
+impl GroupTurn<'_> {
+    /// Notes the size of the write's reply.
+    pub(super) fn finish(self, reply: &Reply) {
+        let view = match reply {
+            Reply::Joined(joined) => &joined.1,
+            Reply::Group(view) => view,
+            _ => return,
+        };
+        if let Some(writes) = &self.writes {
+            writes.view_bytes.store(VIEW_BYTES_MIN + view.memory_bytes(), Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for GroupTurn<'_> {
+    fn drop(&mut self) {
+        let mut groups = self.turns.groups();
+        self.writes = None;
+        if groups.get(&self.address).is_some_and(|writes| Arc::strong_count(writes) == 1) {
+            groups.remove(&self.address);
+        }
+    }
+}
