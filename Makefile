@@ -75,7 +75,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-neighbour test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
 	patroni test-patroni soak test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
@@ -275,6 +275,10 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 	@command -v unshare >/dev/null && command -v mkfs.ext4 >/dev/null || { echo 'unshare or mkfs.ext4 is missing: sudo apt-get install util-linux e2fsprogs' >&2; exit 1; }
 	$(BUILD)
 	for threads in $(THREADS); do COTERIE_THREADS=$$threads target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)"); done
+
+test-neighbour: needs-cargo ## play a careless tenant against sidecars in memory cgroups; needs root: make test-neighbour SEED=7 SHORT=yes
+	$(BUILD)
+	target/debug/coterie-neighbour $(if $(SEED),--seed "$(SEED)") $(if $(filter yes,$(SHORT)),--only gets-stream --only puts-http --only drawn --seconds 60)
 
 test-s3: needs-cargo ## back up to an S3 server on loopback, and restore from it; needs `weed` of SeaweedFS
 	$(BUILD)

@@ -48,6 +48,7 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   $1 7 'conformance on all wires' make test-suites
   $1 7 'installation of the SDKs' as_root make test-install-short
   $1 5 'more real faults' as_root make chaos
+  $1 8 'careless neighbour' as_root make test-neighbour "SEED=$seed"
   # The soak itself needs an optimized sidecar, whose build does not fit.
   $1 2 'checks of the soak' tests/soak/test.sh
 

@@ -43,7 +43,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-pods", &["coterie-core", "coterie-env", "coterie-sidecar"]),
     ("coterie-manual", &["coterie-cli", "coterie-client", "coterie-conformance"]),
     ("coterie-workloads", &["coterie-client", "coterie-core", "coterie-env", "coterie-proto"]),
-    ("coterie-processes", &["coterie-bench", "coterie-cli", "coterie-client", "coterie-core", "coterie-workloads"]),
+    (
+        "coterie-processes",
+        &["coterie-bench", "coterie-cli", "coterie-client", "coterie-core", "coterie-proto", "coterie-workloads"],
+    ),
     // It compares the CRD's minimum volume size with the store's needs.
     ("coterie-tidy", &["coterie-crds", "coterie-store"]),
     ("coterie-e2e", &["coterie-workloads"]),
