@@ -40,6 +40,8 @@ pub struct Descriptors {
 pub trait Listener: Send + 'static {
     /// Waits for the next connection, and returns it with the peer's address.
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)>;
+    /// Limits the unsent bytes that the sockets of the connections accepted from now on hold, where the system can.
+    fn limit_unsent(&mut self, _bytes: Option<u32>) {}
     /// Returns the local address, with the assigned port if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }

@@ -33,6 +33,9 @@ const SIMULATED_TIME_MAX: Duration = Duration::from_secs(600);
 const SETTLE_MS: u64 = 2_000;
 /// The least time from the event to the end: three session timeouts.
 const HOLD_MS_MIN: u64 = 15_000;
+/// How long a wall clock keeps each error: longer than a write may take, and than the members need to compare their clocks.
+const WRONG_CLOCK_MS: u64 = 3_000;
+const HOUR_MS: i64 = 3_600_000;
 /// A time in which the inspector hashes every replica once.
 const INSPECTION_MS: u64 = 700;
 
@@ -95,7 +98,7 @@ impl Driver<'_> {
             self.set_connections(&[leading_pod], ConnectionState::Silent);
             self.cluster.crash(leading_pod, CrashLoss::Unflushed);
         }
-        self.cause_event(leading_pod, begin_ms)?;
+        self.cause_event(seed, leading_pod, begin_ms)?;
         // A large value holds up other writes until it is written, which has its own bound.
         let recovered_ms =
             if event == Some(Event::LargeValue) { self.history.now_ms() } else { event_ms + bounds.outage_ms };
@@ -174,7 +177,7 @@ impl Driver<'_> {
     }
 
     /// Causes the condition's event, and waits for what it must lead to.
-    fn cause_event(&mut self, leading_pod: &str, begin_ms: u64) -> Result<()> {
+    fn cause_event(&mut self, seed: u64, leading_pod: &str, begin_ms: u64) -> Result<()> {
         let (now_ms, bounds) = (self.history.now_ms(), self.bounds);
         let (leader, slow_host) = (self.members_by_role()[0], self.slow_hosts[0]);
         let leads_nothing =
@@ -186,6 +189,7 @@ impl Driver<'_> {
             Some(Event::FullReset) => self.set_connections(&HOSTS, ConnectionState::Reset),
             Some(Event::Silence) => self.set_connections(&[leading_pod], ConnectionState::Silent),
             Some(Event::Overload) => self.history.observations().progress.bulk_request = Some(OVERLOAD),
+            Some(Event::WrongClocks) => self.misset_clocks(&SeededRng::new(seed, "clocks"))?,
             Some(Event::LeaderCrash) => {
                 self.cluster.crash(leader, CrashLoss::Unflushed);
                 self.demand("election", now_ms, bounds.election_ms, |progress| leads_nothing(progress, leader))?;
@@ -211,6 +215,30 @@ impl Driver<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Sets the wall clock of each host ahead and behind. Then a majority shares one error, then all do, and then each has
+    /// its own. The verdict demands service throughout, and after the correction.
+    fn misset_clocks(&mut self, rng: &SeededRng) -> Result<()> {
+        let all = [HOSTS, CLIENT_HOSTS].concat();
+        let error_ms = || HOUR_MS * (1 + i64::try_from(rng.below(48)).expect("it is small"));
+        let alone = all.iter().map(std::slice::from_ref);
+        for hosts in alone.chain([&self.members_by_role()[..2], &all]) {
+            for step_ms in [error_ms(), -error_ms(), 0] {
+                hosts.iter().for_each(|host| self.step_clock(host, step_ms));
+                self.advance(WRONG_CLOCK_MS)?;
+            }
+        }
+
+        all.iter().for_each(|host| self.step_clock(host, rng.choose(&[1, -1]) * error_ms()));
+        self.advance(WRONG_CLOCK_MS)?;
+        all.iter().for_each(|host| self.step_clock(host, 0));
+        self.advance(HOLD_MS_MIN)
+    }
+
+    fn step_clock(&self, host: &'static str, ms: i64) {
+        self.history.note(host, &format!("CLOCK OFF BY {ms} ms"));
+        self.cluster.sim_host(host).skew.step(ms);
     }
 
     fn set_connections(&self, hosts: &[&str], state: ConnectionState) {

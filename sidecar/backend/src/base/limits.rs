@@ -194,8 +194,8 @@ pub const PACED_VIEW_IDLE_MS_MAX: u64 = 30_000;
 pub const WATCH_OPENS_MAX: usize = 64;
 /// How long a watch or an answer may go unread while others wait for its memory.
 pub const STALLED_READER_MS: u64 = 2_000;
-/// The memory that an application's connection counts.
-pub const CONNECTION_BYTES: usize = 32 * 1024;
+/// The memory that an application's connection counts, with its buffers in the kernel.
+pub const CONNECTION_BYTES: usize = 48 * 1024;
 /// The memory that a stream of operations counts, which is mostly its window.
 pub const OPERATIONS_STREAM_BYTES: usize = 256 * 1024;
 /// The memory that a watch, a wait or another open call of an application counts.

@@ -176,17 +176,15 @@ impl Router {
         deadline: Deadline,
     ) -> Result<(Revision, Reply), Rejection> {
         let turn = match group_turns::viewed_group(&command) {
-            Some(group) => Some(
-                Box::pin(self.0.group_turns.take((partition.clone(), group.clone()), &self.0.env, deadline)).await?,
-            ),
+            Some(group) => Some(self.group_turn((partition.clone(), group.clone()), deadline).await?),
             None => None,
         };
 
         let requests = vec![Envelope { request, command }];
         let mut answers = Box::pin(self.write_all(partition, requests, deadline)).await;
         let (revision, reply) = answers.pop().expect("one result for each request")?;
-        if let Some(turn) = turn {
-            turn.finish(&reply);
+        if let (Some(turn), Reply::Group(view)) = (turn, &reply) {
+            turn.finish(view);
         }
         Ok((revision, reply))
     }

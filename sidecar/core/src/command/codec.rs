@@ -72,8 +72,7 @@ pub(super) fn encode_as<T: Serialize>(version: u32, value: &T) -> Vec<u8> {
     // Most values fit, so the buffer rarely grows.
     let mut bytes = Vec::with_capacity(128);
     bytes.push(u8::try_from(version).expect("no version is above WIRE_VERSION"));
-    postcard::to_extend(value, &mut bytes).expect("values of this module have no unencodable parts");
-    bytes
+    postcard::serialize_with_flavor(value, bytes).expect("values of this module have no unencodable parts")
 }
 
 /// Decodes the output of [`encode`]. Trailing bytes are an error.

@@ -38,7 +38,7 @@ impl Network for SystemNetwork {
                     let is_private = self.private_port == Some(address.port())
                         && address.ip().is_loopback()
                         && socket_owner::user(address, address).is_ok();
-                    return Ok(Box::new(SystemListener { listener, is_private }));
+                    return Ok(Box::new(SystemListener { listener, is_private, unsent_bytes: None }));
                 }
                 Err(error) => failed = Some(error),
             }
@@ -84,6 +84,8 @@ fn no_ipv6(error: &io::Error) -> bool {
 struct SystemListener {
     listener: TcpListener,
     is_private: bool,
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux has memory limits"))]
+    unsent_bytes: Option<u32>,
 }
 
 /// Fails unless a connection from this machine belongs to this process's user or to root.
@@ -111,7 +113,16 @@ impl Listener for SystemListener {
         };
         // On macOS this fails if the peer has already reset the connection. That is no failure of the listener.
         let _ = stream.set_nodelay(true);
+        #[cfg(target_os = "linux")]
+        if let Some(bytes) = self.unsent_bytes {
+            socket2::SockRef::from(&stream).set_tcp_notsent_lowat(bytes)?;
+        }
         Ok((Box::new(stream), from))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn limit_unsent(&mut self, bytes: Option<u32>) {
+        self.unsent_bytes = bytes;
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

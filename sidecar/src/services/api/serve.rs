@@ -33,7 +33,12 @@ const SOCKET_MODE: u32 = 0o666;
 const WINDOW_BYTES_PER_STREAM: u32 = 512;
 
 /// What an HTTP/1 connection buffers in each direction, which is also the limit of a request's headers.
-const HTTP_1_BUFFER_BYTES: usize = 64 * 1024;
+const HTTP_1_BUFFER_BYTES: usize = 16 * 1024;
+/// What a crowded connection's socket holds for a reader that has stopped. The kernel charges that to the sidecar, and
+/// would take 200 KiB for a Unix socket, and megabytes for TCP.
+const UNSENT_BYTES: u32 = 16 * 1024;
+/// The connections that keep the kernel's larger buffers, which save wake-ups. An SDK has one or two.
+const UNCROWDED_CONNECTIONS: usize = 8;
 /// What an HTTP/2 stream buffers before it asks its response for more.
 const HTTP_2_BUFFER_BYTES: usize = 64 * 1024;
 
@@ -133,13 +138,15 @@ impl Server {
 trait Accept: Send {
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
-    fn accept(&mut self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+    /// `unsent_bytes` limits what the connection's socket holds.
+    fn accept(&mut self, unsent_bytes: Option<u32>) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 }
 
 impl Accept for Box<dyn Listener> {
     type Stream = Box<dyn coterie_env::Stream>;
 
-    async fn accept(&mut self) -> io::Result<Self::Stream> {
+    async fn accept(&mut self, unsent_bytes: Option<u32>) -> io::Result<Self::Stream> {
+        self.limit_unsent(unsent_bytes);
         (**self).accept().await.map(|(stream, _)| stream)
     }
 }
@@ -147,8 +154,10 @@ impl Accept for Box<dyn Listener> {
 impl Accept for UnixListener {
     type Stream = UnixStream;
 
-    async fn accept(&mut self) -> io::Result<Self::Stream> {
-        UnixListener::accept(self).await.map(|(stream, _)| stream)
+    async fn accept(&mut self, unsent_bytes: Option<u32>) -> io::Result<Self::Stream> {
+        let (stream, _) = UnixListener::accept(self).await?;
+        unsent_bytes.map_or(Ok(()), |bytes| socket2::SockRef::from(&stream).set_send_buffer_size(bytes as usize))?;
+        Ok(stream)
     }
 }
 
@@ -158,7 +167,8 @@ async fn accept(server: Server, mut listener: impl Accept, callers: Callers) {
             () = server.shutdown.stopping.cancelled() => return,
             accepted = async {
                 callers.wait_for_room(&server.env).await;
-                listener.accept().await
+                let is_crowded = CONNECTIONS_MAX - server.connections.available_permits() > UNCROWDED_CONNECTIONS;
+                listener.accept(is_crowded.then_some(UNSENT_BYTES)).await
             } => accepted,
         };
         match accepted {

@@ -68,6 +68,8 @@ pub(super) enum Event {
     Overload,
     /// A follower that has missed [`BACKLOG`] restarts.
     CatchUp,
+    /// Each wall clock leaps by hours and is corrected, alone and together with others.
+    WrongClocks,
 }
 
 const CALM: Condition = Condition {
@@ -105,6 +107,8 @@ pub const NAMED: &[(&str, Condition)] = &[
     ("large-value", THIN_LINKS.with(Event::LargeValue)),
     ("overload", Condition { mbit: Some(20), flush_ms: 10, ..CALM }.with(Event::Overload)),
     ("silent-connections", CALM.with(Event::Silence)),
+    ("wrong-clocks", CALM.with(Event::WrongClocks)),
+    ("wrong-clocks-pod-dies", MILD.with(Event::WrongClocks).with_dying_pod()),
     ("disks", SLOWEST_DISKS),
     ("disks-crash", SLOWEST_DISKS.with(Event::LeaderCrash)),
     ("disks-pod-dies", SLOWEST_DISKS.with_dying_pod()),

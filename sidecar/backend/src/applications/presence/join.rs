@@ -99,11 +99,20 @@ impl Presences {
     /// # Errors
     /// `shutting_down` while draining; any rejection from the partition.
     pub async fn join(&self, join: JoinParams) -> Result<(MembershipGuard, GroupView), Rejection> {
+        let turn = match join.is_brief {
+            true => None,
+            false => Some(self.0.router.group_turn(join.location.group_address(), join.deadline).await?),
+        };
+
         let (sender, receiver) = oneshot::channel();
         let this = self.clone();
         self.spawn("presence-join", async move {
+            let joined = this.join_uncancellable(join).await;
+            if let (Some(turn), Ok((_, view))) = (turn, &joined) {
+                turn.finish(view);
+            }
             // If the caller is gone, the result is dropped, and the guard in it.
-            let _ = sender.send(this.join_uncancellable(join).await);
+            let _ = sender.send(joined);
         });
         receiver.await.unwrap_or_else(|_| Err(shutting_down()))
     }

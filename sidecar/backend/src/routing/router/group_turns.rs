@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use coterie_core::command::{Command, GroupOp, Reply};
+use coterie_core::command::{Command, GroupOp, GroupView};
 use coterie_core::{ErrorCode, GroupName, PartitionId, Rejection};
 use coterie_env::{Budget, Charge, Env};
 
+use super::Router;
 use crate::base::deadline::Deadline;
 use crate::base::rejections::no_room;
 
@@ -24,8 +25,8 @@ const VIEW_BYTES_MIN: usize = VIEWS_BYTES_MAX / 32;
 type Address = (PartitionId, GroupName);
 
 /// The groups with such writes in flight.
-#[derive(Default)]
-pub(super) struct GroupTurns(Mutex<BTreeMap<Address, Arc<GroupWrites>>>);
+#[derive(Clone, Default)]
+pub(super) struct GroupTurns(Arc<Mutex<BTreeMap<Address, Arc<GroupWrites>>>>);
 
 struct GroupWrites {
     budget: Budget,
@@ -34,21 +35,21 @@ struct GroupWrites {
 }
 
 /// One write's turn.
-pub(super) struct GroupTurn<'a> {
-    turns: &'a GroupTurns,
+pub(crate) struct GroupTurn {
+    turns: GroupTurns,
     address: Address,
     writes: Option<Arc<GroupWrites>>,
     charge: Option<Charge>,
 }
 
-/// Returns the group whose view an application's command gets as its reply. Releases of a leadership never wait.
+/// Returns the group whose view an application's command gets as its reply. Releases of a leadership never wait, and a
+/// join takes its turn earlier, while it can still be cancelled.
 pub(super) fn viewed_group(command: &Command) -> Option<&GroupName> {
     let Command::Group { name, op } = command else { return None };
     let is_viewed = matches!(
         op,
         GroupOp::Create { .. }
             | GroupOp::Configure { .. }
-            | GroupOp::Join { .. }
             | GroupOp::SetMetadata { .. }
             | GroupOp::StepDown { .. }
             | GroupOp::Promote { .. }
@@ -58,17 +59,18 @@ pub(super) fn viewed_group(command: &Command) -> Option<&GroupName> {
     is_viewed.then_some(name)
 }
 
+impl Router {
+    /// Waits until a write whose reply is the view of this group may be sent.
+    pub(crate) async fn group_turn(&self, address: Address, deadline: Deadline) -> Result<GroupTurn, Rejection> {
+        Box::pin(self.0.group_turns.take(address, &self.0.env, deadline)).await
+    }
+}
+
 impl GroupTurns {
-    /// Waits until a write may be sent.
-    pub(super) async fn take(
-        &self,
-        address: Address,
-        env: &Env,
-        deadline: Deadline,
-    ) -> Result<GroupTurn<'_>, Rejection> {
+    async fn take(&self, address: Address, env: &Env, deadline: Deadline) -> Result<GroupTurn, Rejection> {
         let new = || Arc::new(GroupWrites { budget: Budget::new(VIEWS_BYTES_MAX), view_bytes: 0.into() });
         let writes = Arc::clone(self.groups().entry(address.clone()).or_insert_with(new));
-        let mut turn = GroupTurn { turns: self, address, writes: Some(writes), charge: None };
+        let mut turn = GroupTurn { turns: self.clone(), address, writes: Some(writes), charge: None };
         let writes = turn.writes.as_deref().expect("it was just set");
 
         let view_bytes = || writes.view_bytes.load(Ordering::Relaxed);
@@ -93,21 +95,16 @@ impl GroupTurns {
     }
 }
 
-impl GroupTurn<'_> {
+impl GroupTurn {
     /// Notes the size of the write's reply.
-    pub(super) fn finish(self, reply: &Reply) {
-        let view = match reply {
-            Reply::Joined(joined) => &joined.1,
-            Reply::Group(view) => view,
-            _ => return,
-        };
+    pub(crate) fn finish(self, view: &GroupView) {
         if let Some(writes) = &self.writes {
             writes.view_bytes.store(VIEW_BYTES_MIN + view.memory_bytes(), Ordering::Relaxed);
         }
     }
 }
 
-impl Drop for GroupTurn<'_> {
+impl Drop for GroupTurn {
     fn drop(&mut self) {
         let mut groups = self.turns.groups();
         self.writes = None;
