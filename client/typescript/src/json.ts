@@ -3,7 +3,7 @@
 // An integer that a number cannot hold is read as a `bigint`. Digits alone cannot tell such an ID from a large number, so
 // white space follows each that this file writes: a tab after a `bigint`, and a space and a tab after a number. Other
 // languages skip both.
-import { crypto, util } from "./builtins";
+import { crypto, util, vm } from "./builtins";
 
 /**
  * Starts a string that stands for an integer. `JSON.rawJSON` rejects the white space after it, and a reviver's source
@@ -27,19 +27,8 @@ const LONG_NUMBER = new RegExp(
 );
 const LONG_EXPONENT = /\d[eE][+-]?\d\d\d+(?:[\s,\]}]|$)/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*(?: \t)?/g;
-/** The parts of a source that are not code, where `#name` declares nothing. */
-const NOT_CODE = new RegExp(
-  [
-    /\/\/.*|\/\*[^]*?\*\//, // a comment
-    /"(?:\\[^]|[^"\\\n])*"|'(?:\\[^]|[^'\\\n])*'|`(?:\\[^]|[^`\\])*`/, // a string
-    /\/(?<=(?:[=(,:[!&|?>]|\breturn)\s*\/)(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^/\\\n[])+\//, // a regular expression
-  ]
-    .map((part) => part.source)
-    .join("|"),
-  "g",
-);
-/** Declares a field of the instance, unlike `a.#name`, `static #name`, the method `#name()` and `#name in a`. */
-const PRIVATE_FIELD = /#(?<!(?:\.|\bstatic)\s*#)[\p{ID_Continue}$]+(?![\p{ID_Continue}$]|\s*\(|\s+in\b)/u;
+/** May declare a field, unlike `a.#name` and the method `#name()`. */
+const PRIVATE_NAME = /(?<!\.)#[\p{ID_Continue}$]+(?![\p{ID_Continue}$]|\s*\()/gu;
 
 /** Whether the instances of a prototype have `#private` fields. */
 const privateFieldsByPrototype = new WeakMap<object, boolean>();
@@ -60,7 +49,7 @@ function isPlain(value: unknown, depth: number): boolean {
 
   if (Array.isArray(value)) {
     for (const item of value) if (!isPlain(item, depth + 1)) return false;
-    return true;
+    return value.constructor === Array || !hasPrivateFields(value);
   }
   if (value.constructor !== Object) {
     if (util.types.isDate(value)) return !Number.isNaN(value.getTime());
@@ -76,9 +65,28 @@ function isPlain(value: unknown, depth: number): boolean {
   return value.constructor === Object || !(hasPrivateFields(value) || (isEmpty && hasGetters(value)));
 }
 
+/** Runs nothing. */
+function compiles(expression: string): boolean {
+  try {
+    new vm.Script(`(${expression})`);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * No pattern can tell code from text, so the parser decides. A probe is declared before a `#name`, and used at the end of
+ * the class. That compiles only if the name starts a member of this class, and has no `static` before it.
+ */
 function declaresPrivateFields(type: unknown): boolean {
   if (typeof type !== "function") return false;
-  return PRIVATE_FIELD.test(Function.prototype.toString.call(type).replace(NOT_CODE, " "));
+
+  // A script has no `import.meta`.
+  const source = Function.prototype.toString.call(type).replaceAll("import.meta", "importMeta");
+  return [...source.matchAll(PRIVATE_NAME)].some(({ index }) =>
+    compiles(`${source.slice(0, index)} static #$probe; ${source.slice(index, -1)}; static { this.#$probe } }`),
+  );
 }
 
 /** Only a class's source shows its `#private` fields, so each class is read once. */
@@ -107,6 +115,10 @@ function noForm(key: string, what: string, fix: string): TypeError {
   return new TypeError(`JSON has no ${what}${key && `, which "${key}" is`}: ${fix}`);
 }
 
+function privateFieldsError(key: string): TypeError {
+  return noForm(key, "object with private fields", "give its class a toJSON method");
+}
+
 function replaceNumber(key: string, value: number): unknown {
   if (!Number.isFinite(value)) throw noForm(key, String(value), "use null in its place");
   const size = Math.abs(value);
@@ -124,6 +136,7 @@ function replaceMap(map: Map<unknown, unknown>): object {
 }
 
 function replaceObject(key: string, value: object): unknown {
+  if (hasPrivateFields(value)) throw privateFieldsError(key);
   if (util.types.isSet(value) || util.types.isTypedArray(value)) return [...value];
   if (util.types.isMap(value)) return replaceMap(value);
   if (util.types.isNumberObject(value)) return replaceNumber(key, Number(value));
@@ -134,9 +147,7 @@ function replaceObject(key: string, value: object): unknown {
   if (tag === "Error" || (isOpaque && Object.keys(value).length === 0))
     throw noForm(key, tag, "convert it to plain data");
 
-  const hasOnlyGetters = tag === "Object" && Object.keys(value).length === 0 && hasGetters(value);
-  if (hasOnlyGetters || (tag !== "Array" && hasPrivateFields(value)))
-    throw noForm(key, "object with private fields", "give its class a toJSON method");
+  if (tag === "Object" && Object.keys(value).length === 0 && hasGetters(value)) throw privateFieldsError(key);
   return value;
 }
 

@@ -131,6 +131,32 @@ test("an instance is written if its class has getters, private methods or static
   assert.equal(codec.encode([1n, new Color()]), '[1,{"hex":"#fff"}]');
 });
 
+test("an instance is written if a private field is only in its class's text or in an inner class", () => {
+  const members = [
+    'label() { return `Order ${this.id ? `#${this.id}` : "new"}` }',
+    'label() { return `Order ${this.id ? `#ORD${this.id}` : "new"}` }',
+    'html() { return `<ul>${[1].map((i) => `<a href="#top">${i}</a>`)}</ul>` }',
+    'source() { return `${this.id ? `class { #a = 1; b() { return this.#a } }` : ""}` }',
+    "static Inner = class { #a = 1; b() { return this.#a } }",
+  ];
+  for (const member of members)
+    assert.equal(codec.encode(runInNewContext(`new class { id = 1; ${member} }`)), '{"id":1}', member);
+});
+
+test("a private field is found after a nested template", () => {
+  const value: unknown = runInNewContext('new class { id = 1; a() { return `${1 ? `"` : ``}` } #b = "c" }');
+  assert.throws(() => codec.encode(value), /private fields/);
+});
+
+test("a collection is refused only if its class has private fields", () => {
+  for (const [base, written] of Object.entries({ Array: "[]", Map: "{}", Set: "[]" })) {
+    const value: unknown = runInNewContext(`new class extends ${base} { #total = 5 }`);
+    for (const holder of [value, { value }, [1n, value]]) assert.throws(() => codec.encode(holder), /private fields/);
+    assert.equal(codec.encode(runInNewContext(`new class extends ${base} {}`)), written);
+    assert.equal(codec.encode(Object.assign(value as object, { toJSON: () => 1 })), "1");
+  }
+});
+
 test("every typed array is written as an array", () => {
   const arrays = [Int32Array.of(1, -2), Float32Array.of(0.5), Uint8ClampedArray.of(), BigInt64Array.of(2n ** 60n)];
   assert.deepEqual(codec.decode(Buffer.from(codec.encode(arrays))), [[1, -2], [0.5], [], [2n ** 60n]]);
