@@ -645,6 +645,23 @@ def test_a_value_that_would_be_read_as_another_choice_is_not_written(kind: Any, 
         json_codec(kind).encode(value)
 
 
+type NumberOrName = int | str
+
+
+@pytest.mark.parametrize("is_in_model", [False, True])
+@pytest.mark.parametrize(
+    ("key_kind", "key"), [(int | str, 1), (str | float, 1.5), (bool | str, True), (str | None, None), (NumberOrName, 1)]
+)
+def test_a_key_that_would_be_read_as_text_is_not_written(key_kind: Any, key: Any, is_in_model: bool) -> None:
+    kind: Any = RootModel[dict[key_kind, int]] if is_in_model else dict[key_kind, int]
+    codec = json_codec(kind)
+    with pytest.raises(ValueError, match="fits both"):
+        codec.encode(kind({"a": 1, key: 2}))
+
+    texts = kind({"a": 1, "1": 2, "null": 3})
+    assert codec.decode(to_bytes(codec.encode(texts))) == texts
+
+
 def test_text_that_may_be_base64_is_refused_where_bytes_come_before_str() -> None:
     @dataclass
     class Message:

@@ -60,6 +60,7 @@ class ModelAdapter:
         self._unions = unions_in(kind)
         self._has_floats, self._has_integers = "float" in types, "int" in types
         self.has_unions = not all(_is_scalar(choice) for choices in unions for choice in choices)
+        self.has_unions |= any(map(rewriter.has_union_keys, nodes))
 
         sizes = [[size for size in map(rewriter.class_size, choices) if size is not None] for choices in unions]
         self._may_tie = any(len(set(of_union)) < len(of_union) for of_union in sizes)

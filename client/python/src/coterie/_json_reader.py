@@ -64,7 +64,7 @@ class TypedJson:
         self._has_decimals = False
         """If so, all fractions are parsed as `Decimal`, because a float would lose digits."""
         self._has_unions = False
-        """If so, a value is read back when it is written. Unions of JSON's own scalars do not count."""
+        """If so, a value is read back when it is written. Unions of JSON's own scalars count only as keys."""
         self._read = self._reader(kind)
         self._unions = unions_in(kind)
 
@@ -212,6 +212,7 @@ class TypedJson:
 
     def _mapping(self, kind: Any, key_kind: Any, item_kind: Any, build: type) -> Reader:
         read_text, read_item = self._reader(key_kind), self._reader(item_kind)
+        self._has_unions |= bool(unions_in(key_kind))
 
         def read_key(key: str, path: str) -> Any:
             try:

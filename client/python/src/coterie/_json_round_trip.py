@@ -53,6 +53,9 @@ def _differences(value: Any, copy: Any, unions: Unions, path: str) -> Iterator[t
     elif isinstance(value, Mapping) and isinstance(copy, Mapping):
         for (key, item), copied_key in zip(value.items(), copy, strict=False):
             if key not in copy:
+                # `unions` leave out `None`, which only as a key can be taken for text.
+                if key is None and isinstance(copied_key, str) and any(str in union for union in unions):
+                    yield key, copied_key, path
                 yield from _differences(key, copied_key, unions, path)
             yield from _differences(item, copy.get(key, copy[copied_key]), unions, f"{path}.{key}")
     elif isinstance(value, set | frozenset) and isinstance(copy, set | frozenset):

@@ -110,6 +110,11 @@ class SchemaRewriter:
                 return self.class_size(items)
         return None
 
+    def has_union_keys(self, node: Schema) -> bool:
+        """A key is always written as text, so even JSON's own scalars compete for it."""
+        keys = node.get("keys_schema") if node.get("type") in MAPPINGS else None
+        return any(part["type"] in ("union", "nullable") for part in self._outer_nodes(keys))
+
     def _outer_nodes(self, schema: Any) -> Iterator[Schema]:
         """Yields the nodes that get the whole form, and none that gets one of its items or fields."""
         if isinstance(schema, list | tuple):
