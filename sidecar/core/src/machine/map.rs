@@ -30,6 +30,7 @@ mod pinned_views;
 mod shard_fences;
 mod task_fences;
 mod transactions;
+mod unissued_tokens;
 
 pub(super) use dropped_fences::DroppedFence;
 use dropped_fences::DroppedFences;

@@ -378,7 +378,7 @@ impl Machine {
             Command::Group { name, op } => self.change_group(context, name, op),
             Command::Registry(op) => self.change_registry(context, op),
             Command::Map { name, op } => self.change_map(context, name, op, None),
-            Command::FencedMap { name, fence, op } => match self.refuse_unissued_token(group, fence) {
+            Command::FencedMap { name, fence, op } => match self.check_token_is_issued(group, name, fence) {
                 Some(refusal) => Ok(Reply::Refused(refusal)),
                 None => self.change_fenced_map(context, name, fence, op),
             },

@@ -2,36 +2,13 @@
 
 use super::Maps;
 use crate::command::{EntryChange, Fence, FenceSource, MapOp, Outcome, Refusal, Reply};
-use crate::ids::PartitionGroupName;
 use crate::ids::{MapName, PrimitiveKind};
 use crate::limits::{ENTRY_TIME_LOST_MS_MAX, NAME_BYTES_MAX};
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
-use crate::{generation, validate, version};
+use crate::{validate, version};
 
 impl Machine {
-    /// Returns the refusal of a token that a group or lock of this partition has not issued. A map that recorded it would
-    /// reject the real holder. Of a source that lies elsewhere, or does not exist, the partition knows nothing.
-    pub(in crate::machine) fn refuse_unissued_token(
-        &self,
-        own: Option<&PartitionGroupName>,
-        Fence { source, token }: &Fence,
-    ) -> Option<Refusal> {
-        if self.version < version::DROPPED_FENCES || own != Some(&source.partition_group) || source.is_of_task() {
-            return None;
-        }
-
-        let newest_token = generation::token(self.term_floor, self.revision).0;
-        let highest = match (source.shard(), source.primitive.kind) {
-            (Some((group, _)), _) => self.groups.contains_key(&group.into()).then_some(newest_token),
-            (None, PrimitiveKind::Group) => {
-                self.groups.get(&(*source.primitive.name).into()).map(|group| group.term.max(group.terms_from).0)
-            }
-            (None, _) => self.contains(&source.primitive).then_some(newest_token),
-        };
-        (*token > highest?).then(|| Refusal::UnissuedToken { source: source.primitive.clone(), token: *token })
-    }
-
     pub(in crate::machine) fn change_fenced_map(
         &mut self,
         context: &mut ApplyContext,

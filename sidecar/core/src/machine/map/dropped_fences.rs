@@ -41,6 +41,11 @@ impl DroppedFences {
         self.by_source.get(source)
     }
 
+    /// The caller may change the tokens, and nothing else.
+    pub(super) fn get_mut(&mut self, source: &FenceSource) -> Option<&mut DroppedFence> {
+        self.by_source.get_mut(source)
+    }
+
     /// Returns the number of groups and locks, and that of shards.
     pub(super) fn counts(&self) -> (usize, usize) {
         (self.by_source.len(), self.shards)

@@ -58,6 +58,35 @@ fn s39_any_number_of_readers_shut_out_their_predecessors_and_leave_room_for_writ
     partition.ok(fenced("prices", &leader(), 1, MapOp::RecordFence));
 }
 
+/// Applies a command in a partition of this group, and returns the code of its rejection.
+fn code_in(partition: &mut Partition, group: &str, command: Command) -> Option<ErrorCode> {
+    let (machine, envelope) = (&mut partition.machine, Envelope { request: None, command });
+    let applied = machine.apply_in(Some(&group.into()), Revision(machine.revision().0 + 1), 0, &envelope);
+    applied.expect("the version is supported").outcome.err().map(|rejection| rejection.code)
+}
+
+#[test]
+fn the_real_holder_replaces_a_token_that_was_invented_before_its_source_existed() {
+    let partition = &mut Partition::newest();
+    for source in [leader(), holder(1)] {
+        for command in [write("m", &source, 1_000), fenced("gone", &source, 1_000, MapOp::Drop)] {
+            assert_eq!(code_in(partition, "data", command), None);
+        }
+    }
+    let session = partition.session("pod");
+    partition.join("crew", session);
+    partition.ok(step_down("crew"));
+    let (token, _) = lock_request(&partition.ok(acquire("job-1", session)));
+
+    for (source, current) in [(leader(), partition.leader("crew").0.0), (holder(1), token.0)] {
+        let stale = Some(ErrorCode::StaleTerm);
+        for (token, code) in [(current - 1, stale), (current, None), (current - 1, stale)] {
+            assert_eq!(code_in(partition, "data", write("m", &source, token)), code);
+        }
+        assert_eq!(code_in(partition, "data", write("fresh", &source, current)), None);
+    }
+}
+
 #[test]
 fn a_token_that_a_source_of_the_partition_has_not_issued_is_refused_and_fences_nobody() {
     let mut partition = Partition::newest();
@@ -65,11 +94,7 @@ fn a_token_that_a_source_of_the_partition_has_not_issued_is_refused_and_fences_n
     partition.join("crew", session);
     let (token, _) = lock_request(&partition.ok(acquire("job-1", session)));
     let term = partition.leader("crew").0;
-    let mut code_in = |group: &str, command| {
-        let (machine, envelope) = (&mut partition.machine, Envelope { request: None, command });
-        let applied = machine.apply_in(Some(&group.into()), Revision(machine.revision().0 + 1), 0, &envelope);
-        applied.expect("the version is supported").outcome.err().map(|rejection| rejection.code)
-    };
+    let mut code_in = |group, command| code_in(&mut partition, group, command);
 
     let shard = FenceSource::of_shard("data".into(), &"crew".into(), 0);
     for (source, issued) in [(leader(), term.0), (holder(1), token.0), (shard, token.0)] {
