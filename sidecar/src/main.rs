@@ -132,7 +132,7 @@ struct Run {
     /// The threads that serve requests, from 1 to 64. Empty: one with up to two cores, and otherwise two.
     #[arg(long, env = "COTERIE_THREADS", value_parser = parse_threads, default_value = "")]
     threads: NonZeroUsize,
-    /// Close the API's loopback port to other users, except root. `coterie up` sets it.
+    /// Close the loopback ports of the API and the metrics to other users, except root. `coterie up` sets it.
     #[arg(long, hide = true, env = "COTERIE_API_OWN_USER", value_parser = clap::builder::FalseyValueParser::new())]
     api_own_user: bool,
 }
@@ -307,8 +307,11 @@ async fn run(run: Run) -> anyhow::Result<()> {
     let member = config.local.name.clone();
     let (api_socket, api_token) = (Some(api_socket), required_token()?);
     let metrics_token = std::env::var("COTERIE_METRICS_TOKEN").ok().filter(|token| !token.trim().is_empty());
-    let env =
-        if run.api_own_user { coterie_env::real::with_private_port(config.api.port()) } else { coterie_env::real() };
+    let env = if run.api_own_user {
+        coterie_env::real::with_private_ports(vec![config.api.port(), config.health.port()])
+    } else {
+        coterie_env::real()
+    };
     let options = Options { env, config, data_directory, api_socket, api_token, metrics_token };
     let node = tokio::select! {
         node = Node::start_with(options, Sizes::default(), versions(run.max_machine_version)) => node?,

@@ -42,9 +42,9 @@ pub fn real() -> Env {
     }
 }
 
-/// Like [`real`], with a loopback port that closes the connections of other users. That works on Linux only.
-pub fn with_private_port(port: u16) -> Env {
-    Env { network: Arc::new(network::SystemNetwork { private_port: Some(port) }), ..real() }
+/// Like [`real`], with loopback ports that close the connections of other users. That works on Linux only.
+pub fn with_private_ports(private_ports: Vec<u16>) -> Env {
+    Env { network: Arc::new(network::SystemNetwork { private_ports }), ..real() }
 }
 
 /// Raises this process's limit of open files as far as it may. A member holds a connection of every client sidecar, and

@@ -16,8 +16,8 @@ const BACKLOG: u32 = 1024;
 /// The network of this machine.
 #[derive(Default)]
 pub(super) struct SystemNetwork {
-    /// The port that only this process's user and root may call from this machine.
-    pub(super) private_port: Option<u16>,
+    /// The ports that only this process's user and root may call from this machine.
+    pub(super) private_ports: Vec<u16>,
 }
 
 #[async_trait::async_trait]
@@ -35,7 +35,7 @@ impl Network for SystemNetwork {
             match bind(address) {
                 Ok(listener) => {
                     // Only a kernel that names the user of this socket can name those of the callers.
-                    let is_private = self.private_port == Some(address.port())
+                    let is_private = self.private_ports.contains(&address.port())
                         && address.ip().is_loopback()
                         && socket_owner::user(address, address).is_ok();
                     return Ok(Box::new(SystemListener { listener, is_private, unsent_bytes: None }));
@@ -97,7 +97,7 @@ fn require_own_user(stream: &TcpStream, from: SocketAddr) -> io::Result<()> {
         return Ok(());
     }
     rustix::net::send(stream, REFUSAL, rustix::net::SendFlags::empty())?;
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("user {user} may not call this port")))
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("it belongs to user {user}")))
 }
 
 #[async_trait::async_trait]
@@ -107,8 +107,11 @@ impl Listener for SystemListener {
             let (stream, from) = self.listener.accept().await?;
             // A dual-stack listener reports an IPv4 peer as ::ffff:a.b.c.d, but loopback checks must see 127.0.0.1.
             let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-            if !self.is_private || require_own_user(&stream, from).is_ok() {
-                break (stream, from);
+            match self.is_private.then(|| require_own_user(&stream, from)) {
+                Some(Err(error)) => {
+                    tracing::warn!(%from, %error, "connection refused: only this cluster's user may call")
+                }
+                Some(Ok(())) | None => break (stream, from),
             }
         };
         // On macOS this fails if the peer has already reset the connection. That is no failure of the listener.

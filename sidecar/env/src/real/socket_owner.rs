@@ -8,6 +8,8 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
 const IPPROTO_TCP: u8 = 6;
+/// Its index in every network namespace. The kernel also finds the sockets that are bound to no interface.
+const LOOPBACK_INTERFACE: u32 = 1;
 /// The sizes of `nlmsghdr` with `inet_diag_req_v2`, and with `inet_diag_msg`.
 const REQUEST_BYTES: u32 = 72;
 const RESPONSE_BYTES: usize = 88;
@@ -27,7 +29,7 @@ pub(super) fn user(from: SocketAddr, to: SocketAddr) -> io::Result<u32> {
 
     // A closed socket has no inode, and the kernel names root as its user.
     if u16::from_ne_bytes([kind_0, kind_1]) != SOCK_DIAG_BY_FAMILY || u32::from_ne_bytes(*inode) == 0 {
-        return Err(io::Error::new(io::ErrorKind::NotFound, "the kernel knows no such open socket"));
+        return Err(io::Error::new(io::ErrorKind::NotFound, "it was closed before its user was known"));
     }
     Ok(u32::from_ne_bytes(*user))
 }
@@ -38,7 +40,7 @@ fn request(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
         IpAddr::V4(ip) => [&ip.octets()[..], &[0; 12]].concat(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let (sequence_and_port, all_states, any_interface, no_cookie) = ([0; 8], [0xff; 4], [0; 4], [0xff; 8]);
+    let (sequence_and_port, all_states, no_cookie) = ([0; 8], [0xff; 4], [0xff; 8]);
     let fields: [&[u8]; _] = [
         &REQUEST_BYTES.to_ne_bytes(),
         &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
@@ -50,7 +52,7 @@ fn request(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
         &to.port().to_be_bytes(),
         &address(from),
         &address(to),
-        &any_interface,
+        &LOOPBACK_INTERFACE.to_ne_bytes(),
         &no_cookie,
     ];
     fields.concat()

@@ -52,6 +52,7 @@ fn a_local_cluster_answers_no_other_user() {
             curl
         };
         assert_eq!(curl().output().expect("run curl").stdout, b"secret");
+        assert_eq!(curl().args(["--interface", "lo"]).output().expect("run curl").stdout, b"secret");
 
         // Only root can become another user.
         if rustix::process::geteuid().is_root() {
