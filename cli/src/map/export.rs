@@ -24,7 +24,7 @@ pub(super) struct Args {
     /// Exports only keys that start with this prefix.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Reads from the nearest replica. This works without a quorum.
+    /// Reads from the nearest replica. This works without a quorum, unless it finds no entry.
     #[arg(long)]
     stale: bool,
     /// Reads the map out of this backup, a path or a URL, without a cluster. If several partition groups have a map of
@@ -97,8 +97,7 @@ pub(super) async fn run(client: &Client, partition_group: Option<&str>, args: Ar
 
     let EntryPrinter { exported, ephemeral, is_torn } = printer;
     result.map_err(|error| if exported > 0 { error.context("the export is incomplete") } else { error })?;
-    // A listing of maps needs a quorum.
-    if exported + ephemeral == 0 && args.backup.is_none() && !args.stale {
+    if exported + ephemeral == 0 && args.backup.is_none() {
         require_map(client, partition_group, &args.map).await?;
     }
     printer.finish()?;

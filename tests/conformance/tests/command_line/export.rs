@@ -40,6 +40,7 @@ fn a_copy_has_every_value_and_expiry_but_no_ephemeral_entry_and_no_fence() {
         assert!(shell.exits(1, &format!("{fenced} m 2>&1")).await.contains("stale_term"));
         assert!(shell.exits(0, "coterie map export m --prefix none 2>&1").await.contains("no entry was found"));
         assert!(shell.exits(3, "coterie map export cop 2>&1").await.contains("there is no map `cop`"));
+        shell.exits(3, "coterie map export cop --stale").await;
         shell.exits(1, "coterie map export cop | coterie map import copy").await;
         shell.exits(1, "coterie map export m >/dev/full").await;
     });
