@@ -106,8 +106,7 @@ fn event_lines(MapEvent { id, revision: _, kind }: &MapEvent, expired: bool) -> 
 }
 
 fn event_json(MapEvent { id, revision, kind }: &MapEvent) -> Value {
-    let state =
-        |part: &Part| json!({"entries": part.entries.iter().map(entry_json).collect::<Value>(), "last": part.last});
+    let state = |Part { entries, first, last, .. }: &Part| json!({"entries": entries.iter().map(entry_json).collect::<Value>(), "first": first, "last": last});
     let (name, value) = match kind {
         MapEventKind::Snapshot(part) => ("snapshot", state(part)),
         MapEventKind::Resync(part) => ("resync", state(part)),

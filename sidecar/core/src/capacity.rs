@@ -141,6 +141,20 @@ impl MemoryUsage {
         usize::try_from(left.max(limit / 8)).unwrap_or(usize::MAX)
     }
 
+    /// Returns the size to which partitions must cut their remembered outcomes, so that all replicas together stay within an
+    /// eighth of the limit. Only the largest lose any. Returns `None` if they fit.
+    pub fn outcomes_bytes_max(&self, mut sizes_bytes: Vec<u64>) -> Option<u64> {
+        let mut left = self.limit_bytes? / 8;
+        sizes_bytes.sort_unstable();
+        for (sharing, bytes) in (1..=sizes_bytes.len() as u64).rev().zip(sizes_bytes) {
+            if bytes > left / sharing {
+                return Some(left / sharing);
+            }
+            left -= bytes;
+        }
+        None
+    }
+
     fn sixteenth(&self) -> usize {
         self.limit_bytes.and_then(|limit| usize::try_from(limit / 16).ok()).unwrap_or(usize::MAX)
     }
@@ -219,6 +233,14 @@ mod tests {
             let usage = MemoryUsage { limit_bytes, resident_bytes: resident * MIB, state_bytes: state * MIB };
             assert_eq!(usage.shortage().map(|shortage| shortage.up_to), refused, "{usage:?}");
         }
+    }
+
+    #[test]
+    fn the_partitions_with_the_most_outcomes_share_what_the_others_leave() {
+        let usage = MemoryUsage { limit_bytes: Some(800), ..MemoryUsage::default() };
+        assert_eq!(usage.outcomes_bytes_max(vec![10, 90]), None);
+        assert_eq!(usage.outcomes_bytes_max(vec![500, 10, 60]), Some(45));
+        assert_eq!(MemoryUsage::default().outcomes_bytes_max(vec![u64::MAX]), None);
     }
 
     #[test]

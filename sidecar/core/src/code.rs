@@ -172,11 +172,12 @@ codes! {
     /// **What to do:** delete data, drain queues, or give those members a higher memory limit or a larger volume.
     /// Writes resume by themselves once there is space.
     StorageFull = "storage_full", 8, 507, Later;
-    /// The sidecar or the partition has more requests than it can accept at the moment, or writes in flight may fill a
+    /// The sidecar or the partition has more requests than it can accept at the moment, large requests or answers fill the sidecar's
+    /// [memory for traffic](../operations/capacity.md#memory-for-traffic), or writes in flight may fill a
     /// [memory quota](../operations/quotas.md#memory). Nothing was applied.
     ///
     /// **What to do:** retry with backoff. If it persists, spread the work over more partitions or give the sidecars
-    /// more CPU.
+    /// more CPU, or more memory if the message names that.
     Overloaded = "overloaded", 8, 429, Later;
     /// The partition has no leader that a quorum follows, or an in-memory partition has fewer in-sync replicas than
     /// `min-in-sync`. A request also fails with this code if its partition group has just been deleted or created

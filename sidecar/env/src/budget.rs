@@ -103,9 +103,9 @@ impl Budget {
         self.used() < self.size()
     }
 
-    /// Returns whether less than three quarters are charged. The rest is for what must not be refused.
-    pub fn has_room_beside_reserve(&self) -> bool {
-        self.used() < self.size() / 4 * 3
+    /// Returns whether fewer eighths are charged. The rest is then a reserve for more urgent work.
+    pub fn is_below_eighths(&self, eighths: usize) -> bool {
+        self.used() < self.size() / 8 * eighths
     }
 
     /// Returns whether twice the size is charged, so that even small items must wait.

@@ -6,6 +6,7 @@ mod api_grpc;
 mod api_primitives;
 mod api_stream;
 mod broken_link;
+mod budgets;
 mod client_sidecars;
 #[path = "../common/mod.rs"]
 mod common;

@@ -185,8 +185,9 @@ pub const AUDIT_FIELD_BYTES_MAX: usize = 1_024;
 pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of the entries in one chunk of a view between sidecars. Only a chunk of one may exceed it.
 pub const VIEW_CHUNK_BYTES_MAX: usize = 256 * 1024;
-/// What a view that is passed on in parts counts against its budget: its stream's window, and the parts on their way.
-pub const PACED_VIEW_BYTES: usize = 2 * 1024 * 1024;
+/// The views that a sidecar passes on in parts at once. Each counts that share of the budget for views, for its stream's
+/// window and the parts on their way.
+pub const PACED_VIEWS_MAX: usize = 4;
 /// How long such a view waits for its watcher to read the next part. The replica keeps the view's entries meanwhile.
 pub const PACED_VIEW_IDLE_MS_MAX: u64 = 30_000;
 /// Watches of maps that a sidecar opens at once at other members. Those of groups, locks and queues have as many turns of
@@ -202,7 +203,13 @@ pub const OPERATIONS_STREAM_BYTES: usize = 256 * 1024;
 pub const OPEN_CALL_BYTES: usize = 8 * 1024;
 /// The memory that a member counts for a watch of another sidecar.
 pub const SERVED_WATCH_BYTES: usize = 4 * 1024;
-/// The watches that a member serves to each sidecar however short of memory it is.
+/// The eighths of the memory for what is open that watches and waits may fill.
+pub const OPEN_EIGHTHS_OF_WATCHES: usize = 6;
+/// The same for streams that hold claims, and for acquires. The rest is for connections, which renewals may need.
+pub const OPEN_EIGHTHS_OF_CLAIMS: usize = 7;
+/// The eighths of the budget for requests that unary ones may fill. A stream cannot pass a batch that waits for room.
+pub const REQUEST_EIGHTHS_OF_UNARY: usize = 6;
+/// The watches of maps that a member serves to each sidecar however short of memory it is.
 pub const ASSURED_WATCHES: usize = 64;
 /// How long a drain may take.
 pub const DRAIN_MS_MAX: u64 = 20_000;
@@ -229,6 +236,8 @@ pub const HOLDER_CHECK_MS_MAX: u64 = 250;
 pub const STREAM_WINDOW: usize = 1_024;
 /// Bytes of the values of one stream's operations in flight.
 pub const STREAM_WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// The fraction of the budget for answers that one stream's reads and results may take.
+pub const STREAM_ANSWERS_DIVISOR: usize = 4;
 /// Operations of one stream that go to their partition as one batch, with one message, one wait and one response.
 pub const PARTITION_BATCH_MAX: usize = 256;
 /// Bytes of the values in such a batch. Only a batch of one may exceed it.

@@ -31,6 +31,11 @@ impl Lineage {
     pub fn id(self, event: EventId) -> String {
         format!("{event}.{self}")
     }
+
+    /// Returns an ID after which a watch resumes with a resync.
+    pub fn void_id(self) -> String {
+        Self(!self.0).id(EventId::default())
+    }
 }
 
 impl fmt::Display for Lineage {

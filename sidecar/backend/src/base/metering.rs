@@ -107,8 +107,13 @@ impl Meter {
         MeteredBody { inner, meter: self.clone(), on_stall, progress: None, end: None }
     }
 
-    fn charge(&self, bytes: Bytes) -> Arc<ChargedBytes> {
-        let charge = |bytes: Bytes| Arc::new(ChargedBytes { _charge: self.budget.charge(bytes.len()), bytes });
+    /// Returns the same bytes, charged to another budget. If they are large, a body that sends them charges nothing.
+    pub(crate) fn charge_elsewhere(&self, bytes: Bytes, budget: &Budget) -> Bytes {
+        Bytes::from_owner(MeteredFrame { charged: self.charge(bytes, budget), progress: None })
+    }
+
+    fn charge(&self, bytes: Bytes, budget: &Budget) -> Arc<ChargedBytes> {
+        let charge = |bytes: Bytes| Arc::new(ChargedBytes { _charge: budget.charge(bytes.len()), bytes });
         if bytes.len() <= SMALL_BYTES {
             return charge(bytes);
         }
@@ -172,7 +177,10 @@ impl<B> MeteredBody<B> {
         if let Some(progress) = &self.progress {
             progress.begun.fetch_add(1, Ordering::SeqCst);
         }
-        Bytes::from_owner(MeteredFrame { charged: self.meter.charge(bytes), progress: self.progress.clone() })
+        Bytes::from_owner(MeteredFrame {
+            charged: self.meter.charge(bytes, &self.meter.budget),
+            progress: self.progress.clone(),
+        })
     }
 }
 

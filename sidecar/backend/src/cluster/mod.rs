@@ -103,6 +103,7 @@ pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
         context.peers().spawn_until_stop("quota-names", Box::pin(names::evict_for_quotas(context.clone())));
         context.peers().spawn_until_stop("quota-usage", Box::pin(quotas::follow_usage(context.clone())));
         context.peers().spawn_until_stop("quota-trim", Box::pin(quotas::trim_retained(context.clone())));
+        context.peers().spawn_until_stop("outcomes", Box::pin(quotas::bound_outcomes(context.clone())));
         context.peers().spawn_until_stop("origin", Box::pin(copies::renew_origin_after_changes(context.clone())));
         context.peers().spawn_until_stop("slow-parts", Box::pin(slow_parts::watch(context.clone())));
         context.peers().spawn_until_stop("slow-leader", Box::pin(balance::transfer_while_slow(context.clone())));

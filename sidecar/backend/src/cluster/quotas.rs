@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use coterie_core::command::{Command, Envelope, RegistryOp};
+use coterie_core::machine::Machine;
 use coterie_core::quota::{Allowance, ChargedMemory, Retention};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId};
 use coterie_proto::v1;
@@ -85,7 +86,9 @@ pub(super) async fn trim_retained(context: ClusterContext) {
             let partitions = view.registry.group(&id.group).map_or(1, |group| group.partitions.len());
             let Some(retention) = Retention::under(&view.registry.quota(&id.group), partitions) else { continue };
 
-            forget_outcomes(&partition).await;
+            if let Some(quota) = partition.memory_quota() {
+                forget_outcomes(&partition, quota.allowance.outcomes_bytes_max(quota.bytes)).await;
+            }
 
             let state = (retention, partition.with_machine(|machine| machine.revision()));
             if before.get(&id) == Some(&state) || trim(&context, &partition, retention).await {
@@ -95,9 +98,21 @@ pub(super) async fn trim_retained(context: ClusterContext) {
     }
 }
 
-/// Holds the outcomes that a partition remembers to [`Allowance::outcomes_bytes_max`].
-async fn forget_outcomes(partition: &Partition) {
-    let Some(bytes_max) = partition.memory_quota().map(|it| it.allowance.outcomes_bytes_max(it.bytes)) else { return };
+/// Holds the outcomes that the partitions remember to their share of this member's memory, with or without a quota.
+pub(super) async fn bound_outcomes(context: ClusterContext) {
+    loop {
+        context.ticker().next_multiple(INTERVAL).await;
+        let partitions = context.partitions().all();
+        let sizes = partitions.iter().map(|(_, partition)| partition.with_machine(Machine::outcomes_bytes));
+        let Some(bytes_max) = context.capacity().memory().outcomes_bytes_max(sizes.collect()) else { continue };
+
+        for (_, partition) in partitions.iter().filter(|(_, partition)| partition.is_leading()) {
+            forget_outcomes(partition, bytes_max).await;
+        }
+    }
+}
+
+async fn forget_outcomes(partition: &Partition, bytes_max: u64) {
     for _ in 0..TRIMS_MAX {
         let Some(command) = partition.with_machine(|machine| machine.forgetting_due(bytes_max)) else { return };
 

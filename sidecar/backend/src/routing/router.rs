@@ -39,7 +39,7 @@ pub mod listing;
 mod locations;
 mod lock_placement;
 mod names;
-mod reads;
+pub mod reads;
 mod record_cache;
 mod route;
 mod unrecorded;

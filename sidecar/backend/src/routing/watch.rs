@@ -23,9 +23,9 @@ use crate::base::session_state::SessionState;
 use crate::routing::router::Router;
 pub use crate::routing::watch_sources::frames::PeerWatchFrame;
 use crate::routing::watch_sources::inbox::{SourceEnd, SourceUpdate};
-pub use crate::routing::watch_sources::incoming_view::ViewRest;
 use crate::routing::watch_sources::remote::{Subscription, WatchSubject};
 use crate::routing::watch_sources::replica::{ReplicaUpdate, ReplicaWatch, ReplicaWatches, check_exists};
+pub use crate::routing::watch_sources::view_rest::ViewRest;
 
 /// One update of a watch.
 #[derive(Clone, Debug)]

@@ -8,8 +8,9 @@
 
 pub(crate) mod frames;
 pub(super) mod inbox;
-pub(crate) mod incoming_view;
+mod incoming_view;
 mod map_copy;
 pub(super) mod remote;
 pub(crate) mod replica;
 mod upstream;
+pub(super) mod view_rest;

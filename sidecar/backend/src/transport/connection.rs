@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use coterie_core::certificate::CertificateSubject;
+use coterie_core::limits::VALUE_BYTES_MAX;
 use coterie_core::tenancy::ClientIdentity;
 use coterie_env::{Budget, Budgets, Env, Listener};
 use rustls::pki_types::CertificateDer;
@@ -38,6 +39,8 @@ pub struct Caller {
     pub from: Option<IpAddr>,
     /// Its part of the budget for answers.
     pub(crate) answers: Budget,
+    /// Its part of the budget for views.
+    pub(crate) views: Budget,
     /// The watches that it is always served, as a part of the budget for what is open.
     pub(crate) watches: Budget,
     certificate: Option<Arc<PeerCertificate>>,
@@ -249,12 +252,14 @@ async fn handshake(
     let caller = |roles: Roles, certificate| {
         takes_turns.store(!roles.member, Ordering::Relaxed);
         let answers = budgets.peer_answers.part(limits::CALLER_ANSWERS_BYTES_MAX);
+        let views = budgets.views.part(limits::PACED_VIEWS_MAX * VALUE_BYTES_MAX);
         let watches = budgets.open.part(limits::ASSURED_WATCHES * limits::SERVED_WATCH_BYTES);
         Caller {
             roles,
             open,
             from: Some(from),
             answers,
+            views,
             watches,
             certificate,
             takes_turns,

@@ -24,7 +24,7 @@ use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
 use crate::routing::watch::{Watch, WatchUpdate};
 use crate::services::api::backend::Backend;
-use crate::services::api::ops::WatchPermit;
+use crate::services::api::watch_permit::WatchPermit;
 
 /// How long a join stream whose membership has ended waits for the event that reports it.
 const LAST_EVENT_MS_MAX: u64 = 1_000;

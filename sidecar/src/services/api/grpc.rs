@@ -14,7 +14,7 @@ use super::error::{RpcResult, to_status};
 use super::ops::Ops;
 use super::stream::OperationStream;
 use crate::base::grpc_streams::{MessageReader, decode, frame};
-use crate::base::limits::{BATCH_BYTES_MAX, OPERATIONS_STREAM_BYTES};
+use crate::base::limits::{BATCH_BYTES_MAX, OPEN_EIGHTHS_OF_CLAIMS, OPERATIONS_STREAM_BYTES};
 use crate::base::metering::OnStall;
 use crate::base::state::SidecarState;
 
@@ -195,7 +195,7 @@ static MESSAGES: &[Method] = &[
 
 /// Serves a stream of operations.
 fn operations(ops: Ops, request: axum::extract::Request) -> axum::response::Response {
-    let open = match ops.admit_open(OPERATIONS_STREAM_BYTES, ErrorCode::Overloaded) {
+    let open = match ops.admit_open(OPERATIONS_STREAM_BYTES, OPEN_EIGHTHS_OF_CLAIMS, ErrorCode::Overloaded) {
         Ok(open) => open,
         Err(rejection) => return to_status(rejection).into_http(),
     };

@@ -21,7 +21,7 @@ use super::convert;
 use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
 use crate::routing::watch::{ViewRest, Watch, WatchUpdate};
-use crate::services::api::ops::WatchPermit;
+use crate::services::api::watch_permit::WatchPermit;
 
 /// A map's events as API messages.
 pub struct MapFeed {
@@ -185,7 +185,7 @@ impl MapFeed {
         }
     }
 
-    /// Returns the view's next chunk. Only the last has an event ID, so a reader that stops earlier starts over.
+    /// Returns the view's next chunk. Only the last has the view's event ID, so a reader that stops earlier starts over.
     fn next_chunk(&mut self) -> Option<v1::MapEvent> {
         let ViewInProgress { view, rest, after, kind } = self.sending.as_mut()?;
         let (mut entries, mut bytes, mut last) = (Vec::new(), 0, !rest.as_ref().is_some_and(ViewRest::has_more));
@@ -202,7 +202,12 @@ impl MapFeed {
         *after = entries.last().map(|entry| entry.key.clone()).unwrap_or_default();
         view.entries.release_before(after.as_str());
         let kind = Some(kind(v1::Entries { entries, last }));
-        let id = if last { self.lineage.id(position) } else { String::new() };
+        let id = match kind {
+            _ if last => self.lineage.id(position),
+            // The reader has begun to replace its copy, so it must not resume after its previous event.
+            Some(Kind::Resync(_)) => self.lineage.void_id(),
+            _ => String::new(),
+        };
         if last {
             self.sending = None;
         }

@@ -56,6 +56,7 @@ mod shard_feed;
 pub mod sse;
 pub mod stream;
 pub(super) mod token;
+pub mod watch_permit;
 
 use backend::Backend;
 pub use coterie_sidecar_backend::api_backend as backend;

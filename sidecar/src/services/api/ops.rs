@@ -22,12 +22,13 @@ use tokio::time::Instant;
 use super::call::{ParsedMetadata, RequestMetadata};
 use super::counters::RequestCounters;
 use super::fan_out::FanOut;
+use super::watch_permit::WatchPermit;
 use super::{convert, look_alikes};
 use crate::applications::entry_owners::EntryOwners;
 use crate::base::deadline::Deadline;
 use crate::base::limits::{
-    OPEN_CALL_BYTES, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
-    WAITING_SHARD_RELEASES_MAX, WAITS_MAX,
+    OPEN_CALL_BYTES, OPEN_EIGHTHS_OF_CLAIMS, OPEN_EIGHTHS_OF_WATCHES, OPERATIONS_MAX, REQUEST_EIGHTHS_OF_UNARY,
+    REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX, WAITING_SHARD_RELEASES_MAX, WAITS_MAX,
 };
 use crate::base::rejections::{invalid, no_room, no_room_to_open};
 use crate::base::state::SidecarState;
@@ -101,18 +102,12 @@ pub struct RequestPermit {
     _open: Option<Charge>,
 }
 
-/// The permit of a watch, or of another call that stays open.
-pub struct WatchPermit {
-    _permit: OwnedSemaphorePermit,
-    _open: Charge,
-}
-
 /// Raises the charge for a request's body, of which so many bytes are announced or have arrived.
 ///
 /// # Errors
 /// `overloaded`. The request cannot wait, because its unread bytes would fill the window that it shares with other calls.
 pub(super) fn admit_body(requests: &Budget, charge: &mut Charge, bytes: usize) -> Result<()> {
-    if bytes > charge.bytes().max(SMALL_BYTES) && !requests.has_room() {
+    if bytes > charge.bytes().max(SMALL_BYTES) && !requests.is_below_eighths(REQUEST_EIGHTHS_OF_UNARY) {
         return Err(no_room("requests", requests));
     }
     charge.resize(bytes.max(charge.bytes()));
@@ -215,16 +210,22 @@ impl Ops {
             let message = format!("{limit} {calls} are being served, which is the limit; retry later");
             Rejection::new(ErrorCode::Overloaded, message)
         })?;
-        let stays_open = matches!(class, OperationClass::WaitingAcquire | OperationClass::Wait);
-        let open = stays_open.then(|| self.admit_open(OPEN_CALL_BYTES, ErrorCode::Overloaded)).transpose()?;
+        let open = match class {
+            OperationClass::WaitingAcquire => Some(OPEN_EIGHTHS_OF_CLAIMS),
+            OperationClass::Wait => Some(OPEN_EIGHTHS_OF_WATCHES),
+            OperationClass::Ordinary | OperationClass::NewClaim | OperationClass::Upkeep | OperationClass::Renewal => {
+                None
+            }
+        };
+        let open = open.map(|eighths| self.admit_open(OPEN_CALL_BYTES, eighths, ErrorCode::Overloaded)).transpose()?;
         let deadline = Deadline::after_ms(&self.backend().env, timeout_ms);
         Ok(Arc::new(RequestPermit { deadline, _permit: permit, _open: open }))
     }
 
-    /// Charges a call that stays open. It leaves room for connections, which renewals may need.
-    pub(super) fn admit_open(&self, bytes: usize, code: ErrorCode) -> Result<Charge> {
+    /// Charges a call that stays open. It is refused once so many eighths of the budget are used.
+    pub(super) fn admit_open(&self, bytes: usize, eighths: usize, code: ErrorCode) -> Result<Charge> {
         let open = &self.backend().env.budgets.open;
-        open.has_room_beside_reserve().then(|| open.charge(bytes)).ok_or_else(|| no_room_to_open(code, open))
+        open.is_below_eighths(eighths).then(|| open.charge(bytes)).ok_or_else(|| no_room_to_open(code, open))
     }
 
     /// Returns the operations for a unary request. Its body stays charged until they are dropped.
@@ -440,11 +441,20 @@ impl Ops {
     }
 
     pub(super) fn watch_permit(&self) -> Result<WatchPermit> {
+        self.open_permit(OPEN_EIGHTHS_OF_WATCHES)
+    }
+
+    /// Like [`Ops::watch_permit`], for a member, a consumer or a receiver, which watches must not keep out.
+    fn claim_permit(&self) -> Result<WatchPermit> {
+        self.open_permit(OPEN_EIGHTHS_OF_CLAIMS)
+    }
+
+    fn open_permit(&self, eighths: usize) -> Result<WatchPermit> {
         let permit = Arc::clone(&self.inner.watches).try_acquire_owned().map_err(|_| {
             let message = format!("this sidecar serves {WATCHES_MAX} watches, which is the limit; end one of them");
             Rejection::new(ErrorCode::LimitReached, message)
         })?;
-        Ok(WatchPermit { _permit: permit, _open: self.admit_open(OPEN_CALL_BYTES, ErrorCode::LimitReached)? })
+        Ok(WatchPermit { _permit: permit, _open: self.admit_open(OPEN_CALL_BYTES, eighths, ErrorCode::LimitReached)? })
     }
 }
 

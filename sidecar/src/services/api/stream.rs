@@ -18,8 +18,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use coterie_core::{PrimitiveKind, Rejection};
-use coterie_env::Charge;
 use coterie_env::budget::SMALL_BYTES;
+use coterie_env::{Budget, Charge};
 use coterie_proto::v1::result::Response;
 use coterie_proto::{shared, v1};
 use futures_util::future::{AbortHandle, Abortable, BoxFuture, Pending, abortable, pending, poll_immediate};
@@ -34,9 +34,12 @@ use super::ops::{OperationClass, Ops};
 use crate::applications::locks::Requester;
 use crate::base::buffers::trim_drained;
 use crate::base::grpc_streams::MessageReader;
-use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
+use crate::base::limits::{
+    EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_ANSWERS_DIVISOR, STREAM_WINDOW, STREAM_WINDOW_BYTES,
+};
 use crate::base::rejections::invalid;
 use crate::base::traces::{Span, SpanContext};
+use crate::routing::router::reads::within_part;
 
 mod batching;
 mod coalescing;
@@ -129,6 +132,8 @@ pub struct OperationStream {
     ready_bytes: usize,
     /// Counts those results as answers.
     ready_charge: Charge,
+    /// Its part of the budget for answers, so that a frozen process leaves room for the others of its pod.
+    answers: Budget,
     _open: Charge,
     coalescer: ResultCoalescer,
     stopped: BoxFuture<'static, ()>,
@@ -140,12 +145,14 @@ impl OperationStream {
     /// Starts to serve `incoming`.
     pub fn new(ops: Ops, incoming: MessageReader, open: Charge) -> Self {
         let budgets = Arc::clone(&ops.backend().env.budgets);
+        let answers = budgets.answers.part(budgets.answers.size() / STREAM_ANSWERS_DIVISOR);
         let stopped = Box::pin(ops.backend().stopping.clone().cancelled_owned());
         Self {
             ops: ops.for_stream(),
             incoming: IncomingOperations::new(incoming, budgets.requests.clone()),
             window_charge: budgets.requests.charge(0),
-            ready_charge: budgets.answers.charge(0),
+            ready_charge: answers.charge(0),
+            answers,
             _open: open,
             batches: PendingBatches::default(),
             running: FuturesUnordered::new(),
@@ -452,52 +459,57 @@ impl Stream for OperationStream {
     type Item = Result<shared::ResultBatch, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
+        within_part(self.answers.clone(), || self.poll_results(cx))
+    }
+}
+
+impl OperationStream {
+    fn poll_results(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<shared::ResultBatch, Status>>> {
         loop {
-            if this.outcome.is_none() {
-                this.outcome = match this.stopped.as_mut().poll(cx) {
+            if self.outcome.is_none() {
+                self.outcome = match self.stopped.as_mut().poll(cx) {
                     Poll::Ready(()) => Some(Ok(())),
-                    Poll::Pending => this.read_operations(cx).err().map(Err),
+                    Poll::Pending => self.read_operations(cx).err().map(Err),
                 };
             }
-            if let Some(outcome) = this.outcome.clone() {
+            if let Some(outcome) = self.outcome.clone() {
                 // First send the completed results, including that local members have stopped leading.
-                for _ in 0..this.running.len() {
-                    let Poll::Ready(Some(update)) = this.running.poll_next_unpin(cx) else { break };
-                    this.handle_progress(update);
+                for _ in 0..self.running.len() {
+                    let Poll::Ready(Some(update)) = self.running.poll_next_unpin(cx) else { break };
+                    self.handle_progress(update);
                 }
-                let last = this.batch().map(Ok);
+                let last = self.batch().map(Ok);
                 return Poll::Ready(last.or_else(|| outcome.err().map(Err)));
             }
-            this.dispatch_batches();
-            this.charge();
+            self.dispatch_batches();
+            self.charge();
             let mut progress = false;
-            while this.ready_bytes < RESULTS_BYTES {
-                match this.running.poll_next_unpin(cx) {
+            while self.ready_bytes < RESULTS_BYTES {
+                match self.running.poll_next_unpin(cx) {
                     Poll::Ready(Some(update)) => {
                         progress = true;
-                        this.handle_progress(update);
-                        this.charge();
+                        self.handle_progress(update);
+                        self.charge();
                     }
                     Poll::Ready(None) | Poll::Pending => break,
                 }
             }
             // Freed capacity admits more operations, and those that complete at once share the message.
-            if progress && this.ready_bytes < RESULTS_BYTES && (this.ready.is_empty() || this.incoming.has_backlog()) {
+            if progress && self.ready_bytes < RESULTS_BYTES && (self.ready.is_empty() || self.incoming.has_backlog()) {
                 continue;
             }
-            if this.ready_bytes < RESULTS_BYTES && this.coalescer.waits(cx, this.ready.len()) {
+            if self.ready_bytes < RESULTS_BYTES && self.coalescer.waits(cx, self.ready.len()) {
                 if progress {
                     continue;
                 }
                 return Poll::Pending;
             }
-            if let Some(batch) = this.batch() {
-                this.coalescer.sent();
+            if let Some(batch) = self.batch() {
+                self.coalescer.sent();
                 return Poll::Ready(Some(Ok(batch)));
             }
-            let is_finished = this.incoming.has_ended() && this.running.is_empty();
-            assert!(this.ready.is_empty(), "all ready results were sent");
+            let is_finished = self.incoming.has_ended() && self.running.is_empty();
+            assert!(self.ready.is_empty(), "all ready results were sent");
             return if is_finished { Poll::Ready(None) } else { Poll::Pending };
         }
     }

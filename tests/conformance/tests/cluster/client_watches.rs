@@ -9,6 +9,7 @@ use coterie_conformance::wire::queues::{ConsumeEvent, Queue};
 use coterie_conformance::wire::{Change, JoinParams, ids};
 use coterie_conformance::{Failure, Primitives as _, Queues as _, Wire as _, eventually, run};
 use coterie_core::config::builder::Profile;
+use coterie_core::limits::WATCHER_QUEUE_BYTES_MAX;
 use coterie_proto::v1;
 use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_proto::v1::maps_client::MapsClient;
@@ -83,7 +84,7 @@ fn unread_watches_on_a_client_resync_and_hold_up_neither_writes_nor_other_watche
         reader.view().await;
 
         let value = "x".repeat(256 << 10);
-        for _ in 0..24 {
+        for _ in 0..WATCHER_QUEUE_BYTES_MAX / value.len() + 8 {
             let revision = client.put(put("busy", key, &value)).await.expect("put").revision;
             let event = reader.changed().await.expect("an event");
             assert!(event.revision == revision && matches!(event.kind, Some(MapChange::Put(_))));

@@ -4,15 +4,17 @@
 //! each such write reserves that size, and a burst of joins has few copies of a large group at a time.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::command::{Command, GroupOp, GroupView};
 use coterie_core::{ErrorCode, GroupName, PartitionId, Rejection};
 use coterie_env::{Budget, Charge, Env};
+use tokio::time::timeout;
 
 use super::Router;
 use crate::base::deadline::Deadline;
+use crate::base::limits::STALLED_READER_MS;
 use crate::base::rejections::no_room;
 
 /// The size of the views of one group that may be on their way.
@@ -32,6 +34,8 @@ struct GroupWrites {
     budget: Budget,
     /// The size of the last reply; 0 before the first.
     view_bytes: AtomicUsize,
+    /// When a write last got its turn.
+    moved_ms: AtomicU64,
 }
 
 /// One write's turn.
@@ -68,26 +72,38 @@ impl Router {
 
 impl GroupTurns {
     async fn take(&self, address: Address, env: &Env, deadline: Deadline) -> Result<GroupTurn, Rejection> {
-        let new = || Arc::new(GroupWrites { budget: Budget::new(VIEWS_BYTES_MAX), view_bytes: 0.into() });
-        let writes = Arc::clone(self.groups().entry(address.clone()).or_insert_with(new));
+        let writes = self.line_of(&address, env.clock.monotonic_ms());
         let mut turn = GroupTurn { turns: self.clone(), address, writes: Some(writes), charge: None };
         let writes = turn.writes.as_deref().expect("it was just set");
 
-        let view_bytes = || writes.view_bytes.load(Ordering::Relaxed);
-        let waiting = async {
-            writes.budget.room().await;
-            let charge = writes.budget.charge(if view_bytes() == 0 { UNKNOWN_BYTES } else { view_bytes() });
-            env.budgets.answers.room_for(view_bytes().saturating_sub(VIEW_BYTES_MIN)).await;
-            charge
-        };
-        let charge = tokio::time::timeout(deadline.remaining(env), waiting).await.map_err(|_| match view_bytes() {
+        let (answers, view_bytes) = (&env.budgets.answers, || writes.view_bytes.load(Ordering::Relaxed));
+        timeout(deadline.remaining(env), writes.budget.room()).await.map_err(|_| match view_bytes() {
             0 => {
                 Rejection::new(ErrorCode::NoQuorum, "earlier writes to this group have no answer; nothing was applied")
             }
-            _ => no_room("answers", &env.budgets.answers),
+            _ => no_room("answers", answers),
         })?;
+        writes.moved_ms.store(env.clock.monotonic_ms(), Ordering::Relaxed);
+        let charge = writes.budget.charge(if view_bytes() == 0 { UNKNOWN_BYTES } else { view_bytes() });
+
+        let room = answers.room_for(view_bytes().saturating_sub(VIEW_BYTES_MIN));
+        timeout(deadline.remaining(env), room).await.map_err(|_| no_room("answers", answers))?;
         turn.charge = Some(charge);
         Ok(turn)
+    }
+
+    /// Starts a new line if the present one stands still, because its writes may belong to a frozen process.
+    fn line_of(&self, address: &Address, now_ms: u64) -> Arc<GroupWrites> {
+        let mut groups = self.groups();
+        let moves = |line: &&Arc<GroupWrites>| now_ms < line.moved_ms.load(Ordering::Relaxed) + STALLED_READER_MS;
+        if let Some(line) = groups.get(address).filter(moves) {
+            return Arc::clone(line);
+        }
+
+        let (budget, view_bytes, moved_ms) = (Budget::new(VIEWS_BYTES_MAX), 0.into(), now_ms.into());
+        let line = Arc::new(GroupWrites { budget, view_bytes, moved_ms });
+        groups.insert(address.clone(), Arc::clone(&line));
+        line
     }
 
     fn groups(&self) -> MutexGuard<'_, BTreeMap<Address, Arc<GroupWrites>>> {

@@ -8,7 +8,7 @@ use coterie_core::command::{GroupView, Query, QueryResult};
 use coterie_core::limits::{SMALL_ANSWER_BYTES, VALUE_BYTES_MAX};
 use coterie_core::routing::primitive_of_query;
 use coterie_core::{ErrorCode, GroupName, PartitionId, Rejection};
-use coterie_env::Charge;
+use coterie_env::{Budget, Charge};
 use coterie_replication::{Partition, Read, ReadKind};
 
 use super::Router;
@@ -21,6 +21,17 @@ use crate::base::rejections::{check_answer_size, no_room, unexpected_reply};
 const SHARE_DIVISOR: usize = 8;
 /// The most that it reserves.
 const SHARE_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
+
+tokio::task_local! {
+    /// The part of the budget for answers that the current task's reads may reserve.
+    static ANSWERS_PART: Budget;
+}
+
+/// Polls reads within a part of the budget for answers. A stream that nobody reads is not polled, and keeps what its reads
+/// have reserved.
+pub fn within_part<T>(part: Budget, poll: impl FnOnce() -> T) -> T {
+    ANSWERS_PART.sync_scope(part, poll)
+}
 
 impl Router {
     /// Reads from a partition.
@@ -71,10 +82,11 @@ impl Router {
                 None => self.reserve_share(),
                 Some(bytes) => {
                     check_answer_size(bytes, answers)?;
-                    let room = Box::pin(tokio::time::timeout(deadline.remaining(&self.0.env), answers.room()));
+                    let part = self.answers_part();
+                    let room = Box::pin(tokio::time::timeout(deadline.remaining(&self.0.env), part.room()));
                     room.await.map_err(|_| no_room("answers", answers))?;
                     // It may have grown meanwhile.
-                    answers.charge(bytes + bytes / 8)
+                    part.charge(bytes + bytes / 8)
                 }
             };
 
@@ -119,8 +131,12 @@ impl Router {
     }
 
     fn reserve_share(&self) -> Charge {
-        let answers = &self.0.env.budgets.answers;
-        answers.charge(SHARE_BYTES_MAX.min(answers.free() / SHARE_DIVISOR))
+        let part = self.answers_part();
+        part.charge(SHARE_BYTES_MAX.min(part.free() / 2).min(self.0.env.budgets.answers.free() / SHARE_DIVISOR))
+    }
+
+    fn answers_part(&self) -> Budget {
+        ANSWERS_PART.try_get().unwrap_or_else(|_| self.0.env.budgets.answers.clone())
     }
 
     async fn read_within(

@@ -8,7 +8,7 @@ use coterie_env::Budget;
 use coterie_replication::{Backlog, EncodedEvent, WatchItem};
 use tokio::sync::Notify;
 
-use super::incoming_view::ViewRest;
+use super::view_rest::ViewRest;
 
 /// What a watch reads from its source.
 #[derive(Debug, PartialEq, Eq)]

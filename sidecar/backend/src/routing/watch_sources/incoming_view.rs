@@ -17,33 +17,12 @@ use tokio::sync::mpsc;
 use super::frames::join_view;
 use super::inbox::SourceEnd;
 use super::upstream::UpstreamInput;
-use crate::base::limits::{PACED_VIEW_BYTES, PACED_VIEW_IDLE_MS_MAX};
+use super::view_rest::ViewRest;
+use crate::base::limits::{PACED_VIEW_IDLE_MS_MAX, PACED_VIEWS_MAX};
 
-/// What comes with a view from another sidecar: the charge for its memory, and its further parts if it has any.
-#[derive(Debug)]
-pub struct ViewRest {
-    charge: Option<Arc<Charge>>,
-    parts: Option<mpsc::Receiver<EntryPage>>,
-}
-
-impl ViewRest {
-    /// Returns whether the view has more entries than those that were returned so far.
-    pub fn has_more(&self) -> bool {
-        self.parts.is_some()
-    }
-
-    /// Returns the next part, which takes the place of the previous one. Returns `None` if the view has broken off.
-    pub async fn next(&mut self) -> Option<Entries> {
-        self.charge = None;
-        let page = self.parts.as_mut()?.recv().await?;
-        self.parts.take_if(|_| !page.more);
-        Some(page.entries.into_iter().collect())
-    }
-
-    /// Returns the same charge for another watcher.
-    pub(super) fn share(&self) -> Self {
-        Self { charge: self.charge.clone(), parts: None }
-    }
+/// Reserves the room for a view in parts.
+pub(super) fn take_turn(views: &Budget) -> Charge {
+    views.charge(views.size() / PACED_VIEWS_MAX)
 }
 
 /// The view that one stream is receiving.
@@ -51,6 +30,7 @@ pub(super) struct IncomingView {
     budget: Budget,
     /// The view without its entries. A member of an earlier release names it only at the end.
     start: Option<MapView>,
+    must_be_whole: bool,
     entries: Entries,
     /// For `entries`.
     charge: Charge,
@@ -62,7 +42,7 @@ pub(super) struct IncomingView {
 impl IncomingView {
     pub(super) fn new(budget: &Budget, turn: Option<Charge>) -> Box<Self> {
         let (entries, charge) = (Entries::default(), budget.charge(0));
-        Box::new(Self { budget: budget.clone(), start: None, entries, charge, turn, parts: None })
+        Box::new(Self { budget: budget.clone(), start: None, must_be_whole: false, entries, charge, turn, parts: None })
     }
 
     pub(super) fn start(&mut self, view: MapView) {
@@ -79,12 +59,14 @@ impl IncomingView {
             return self.send(EntryPage { more: true, ..page }).await.map(|()| None);
         }
 
+        // Without a start there can be no parts, and one download for all watchers takes the least memory.
+        self.must_be_whole = self.start.is_none();
         self.grow(page.memory_bytes())?;
         self.entries.extend(page.entries.into_iter().filter(|(key, _)| key.starts_with(scope.prefix())));
         let is_large = self.turn.is_some() || self.charge.bytes() > self.budget.size() / 2;
         let Some(start) = self.start.take_if(|_| is_large) else { return Ok(None) };
 
-        self.turn.get_or_insert_with(|| self.budget.charge(PACED_VIEW_BYTES));
+        self.turn.get_or_insert_with(|| take_turn(&self.budget));
         let (sender, parts) = mpsc::channel(1);
         self.parts = Some(sender);
         let charge = Some(Arc::new(std::mem::replace(&mut self.charge, self.budget.charge(0))));
@@ -111,7 +93,7 @@ impl IncomingView {
 
     fn grow(&mut self, bytes: usize) -> Result<(), SourceEnd> {
         let bytes = self.charge.bytes() + bytes;
-        if bytes > SMALL_BYTES && self.turn.is_none() && !self.budget.has_room() {
+        if bytes > SMALL_BYTES && self.turn.is_none() && !self.must_be_whole && !self.budget.has_room() {
             return Err(SourceEnd::LargeView);
         }
         self.charge.resize(bytes);

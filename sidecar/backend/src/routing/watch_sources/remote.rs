@@ -19,11 +19,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::frames::PeerWatchFrame;
 use super::inbox::{Inbox, SourceEnd, SourceUpdate};
-use super::incoming_view::{IncomingView, ViewRest};
+use super::incoming_view::{IncomingView, take_turn};
 use super::upstream::{UpstreamBudgets, UpstreamInput, UpstreamRequest, Upstreams};
+use super::view_rest::ViewRest;
 use crate::base::grpc_streams::Messages;
 use crate::base::limits::{
-    FAILED_REPLICA_MS, PACED_VIEW_BYTES, STALE_MS, STALE_REPLICA_SWITCH_MS, WATCH_OPENS_MAX, WATCHED_ENTRIES_BYTES_MAX,
+    FAILED_REPLICA_MS, STALE_MS, STALE_REPLICA_SWITCH_MS, WATCH_OPENS_MAX, WATCHED_ENTRIES_BYTES_MAX,
 };
 use crate::base::retry::random_between;
 use crate::routing::cluster_view::ClusterView;
@@ -231,7 +232,7 @@ impl UpstreamReader {
         let mut view = None;
         if self.request.is_paced {
             views.room().await;
-            view = Some(IncomingView::new(views, Some(views.charge(PACED_VIEW_BYTES))));
+            view = Some(IncomingView::new(views, Some(take_turn(views))));
         }
 
         let mut frames = match Box::pin(self.open_in_turn()).await {

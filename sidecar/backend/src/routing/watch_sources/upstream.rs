@@ -20,8 +20,8 @@ use coterie_replication::{EncodedEvent, WatchItem};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::inbox::{Inbox, SourceEnd};
-use super::incoming_view::ViewRest;
 use super::map_copy::MapCopy;
+use super::view_rest::ViewRest;
 
 /// The upstreams of one scope, each under the ID of the watcher that it was opened for.
 #[derive(Default)]

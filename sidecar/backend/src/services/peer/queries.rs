@@ -62,7 +62,7 @@ impl Service {
         span.finish(&read);
 
         let mut read = read?;
-        self.wait_for_room(by, &read.answer, timeout.saturating_sub(since.elapsed())).await?;
+        self.wait_for_room(by, &read.answer, timeout.saturating_sub(since.elapsed()) / 4 * 3).await?;
         for answer in read.answer.iter_mut().filter(|_| !by.roles.member) {
             if let Ok(QueryResult::Registry(registry)) = answer {
                 // The answer is cut down by its own rules, which must be recent.
@@ -74,7 +74,8 @@ impl Service {
         Ok(Read { answer: with_refused(read.answer, refused), ..read })
     }
 
-    /// Waits until answers may be encoded. Until then they share their values with the state.
+    /// Waits until answers may be encoded. Until then they share their values with the state. `timeout` must leave the
+    /// refusal time to reach the caller.
     async fn wait_for_room(
         &self,
         by: &Caller,

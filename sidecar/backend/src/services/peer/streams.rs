@@ -27,14 +27,14 @@ use crate::transport::link::server;
 use crate::transport::{LINK_PATH, REACH_PATH, WATCH_PATH};
 
 type Frames = BoxStream<'static, Result<Bytes, Status>>;
-type Method = for<'a> fn(&'a PeerGate, Request<Body>) -> BoxFuture<'a, Result<Frames, Status>>;
+type Method = for<'a> fn(&'a PeerGate, Request<Body>, Meter) -> BoxFuture<'a, Result<Frames, Status>>;
 
 /// Adds the streams to the routes of the peer port.
 pub(super) fn add(routes: Routes, gate: &Arc<PeerGate>) -> Routes {
     let methods: [(_, Method); _] = [
-        (LINK_PATH, |gate, request| Box::pin(link(gate, request))),
-        (REACH_PATH, |gate, request| Box::pin(reach(gate, request))),
-        (WATCH_PATH, |gate, request| Box::pin(watch(gate, request))),
+        (LINK_PATH, |gate, request, _| Box::pin(link(gate, request))),
+        (REACH_PATH, |gate, request, _| Box::pin(reach(gate, request))),
+        (WATCH_PATH, |gate, request, meter| Box::pin(watch(gate, request, meter))),
     ];
     let router = methods.into_iter().fold(routes.into_axum_router(), |router, (path, method)| {
         let gate = Arc::clone(gate);
@@ -51,7 +51,7 @@ async fn respond(
 ) -> Result<http::Response<Body>, Infallible> {
     let request = Request::from_http(request);
     let meter = Meter::new(caller(&request).answers);
-    Ok(match method(&gate, request).await {
+    Ok(match method(&gate, request, meter.clone()).await {
         Ok(frames) => grpc_streams::respond(frames).map(|body| Body::new(meter.body(body, OnStall::Keep))),
         Err(status) => status.into_http(),
     })
@@ -87,7 +87,7 @@ async fn reach(gate: &PeerGate, request: Request<Body>) -> Result<Frames, Status
     Ok(calls.map(|frames| Ok(frame(&frames))).boxed())
 }
 
-async fn watch(gate: &PeerGate, request: Request<Body>) -> Result<Frames, Status> {
+async fn watch(gate: &PeerGate, request: Request<Body>, meter: Meter) -> Result<Frames, Status> {
     let (metadata, extensions, body) = request.into_parts();
     let wanted = messages::<peer::WatchRequest>(body).try_next().await?;
     let wanted = wanted.ok_or_else(|| Status::invalid_argument("a watch must start with its request"))?;
@@ -98,7 +98,7 @@ async fn watch(gate: &PeerGate, request: Request<Body>) -> Result<Frames, Status
     let (id, local) = service
         .local(wanted.partition.clone(), None)
         .map_err(|_| Status::unavailable("no replica of this partition answers here"))?;
-    let frames = watches::serve(&service.context, &caller, local, wanted)?;
+    let frames = watches::serve(&service.context, &caller, meter, local, wanted)?;
 
     // The caller opens the watch again, and learns the reason then.
     let withdrawal = service.withdrawals.wait(&service.context, caller, Action::Watch, id.group);

@@ -14,7 +14,8 @@ use futures_util::stream::{self, Stream, StreamExt as _};
 use tonic::Status;
 
 use crate::base::grpc_streams;
-use crate::base::limits::SERVED_WATCH_BYTES;
+use crate::base::limits::{OPEN_EIGHTHS_OF_WATCHES, SERVED_WATCH_BYTES};
+use crate::base::metering::{Meter, charged};
 use crate::base::rejections::no_room_to_open;
 use crate::cluster::context::ClusterContext;
 use crate::routing::watch::PeerWatchFrame;
@@ -26,13 +27,10 @@ use crate::transport::fork::Fork;
 pub(super) fn serve(
     context: &ClusterContext,
     caller: &Caller,
+    meter: Meter,
     local: Partition,
     request: peer::WatchRequest,
 ) -> Result<impl Stream<Item = Bytes> + Send + use<>, Status> {
-    let open = &context.env().budgets.open;
-    if !caller.watches.has_room() && !open.has_room_beside_reserve() {
-        return Err(Status::resource_exhausted(no_room_to_open(ErrorCode::LimitReached, open).message));
-    }
     if request.generation.is_some_and(|generation| generation != local.generation()) {
         return Err(Status::unavailable("the replica of this partition is of another generation"));
     }
@@ -46,6 +44,14 @@ pub(super) fn serve(
 
     let primitive = Primitive::parse(&request.key)
         .ok_or_else(|| Status::invalid_argument("the key is not a primitive's kind and name"))?;
+    // The watches of other primitives may be those of claims, which would be lost without them.
+    let open = &context.env().budgets.open;
+    if primitive.kind == PrimitiveKind::Map
+        && !caller.watches.has_room()
+        && !open.is_below_eighths(OPEN_EIGHTHS_OF_WATCHES)
+    {
+        return Err(Status::resource_exhausted(no_room_to_open(ErrorCode::LimitReached, open).message));
+    }
     let after = if request.after.is_empty() {
         check_exists(&local, &primitive).map_err(|rejection| Status::not_found(rejection.message))?;
         None
@@ -70,6 +76,9 @@ pub(super) fn serve(
         fork,
         callers_fork: request.side,
         answers: caller.answers.clone(),
+        views: caller.views.clone(),
+        unsent_chunk: None,
+        meter,
         _charge: caller.watches.charge(SERVED_WATCH_BYTES),
     });
 
@@ -104,6 +113,10 @@ struct ServedWatch {
     fork: Fork,
     callers_fork: u64,
     answers: Budget,
+    views: Budget,
+    /// Counts the chunk that is on its way, while a view is sent in chunks.
+    unsent_chunk: Option<Budget>,
+    meter: Meter,
     _charge: Charge,
 }
 
@@ -111,8 +124,26 @@ impl ServedWatch {
     /// Returns the next frame. It is encoded only once the caller's budget has room for it.
     async fn next(&mut self) -> Option<Bytes> {
         let frame = Box::new(self.next_frame().await?);
-        self.answers.room_for(frame.memory_bytes()).await;
-        self.fork.accepts(self.callers_fork).then(|| grpc_streams::frame(&frame.encode()))
+        let is_chunk = matches!(*frame, PeerWatchFrame::Chunk(_));
+        let bytes = match self.unsent_chunk.take().or_else(|| is_chunk.then(|| Budget::new(1))) {
+            Some(unsent) => {
+                let bytes = Box::pin(self.encode_chunk(*frame, &unsent)).await;
+                self.unsent_chunk = is_chunk.then_some(unsent);
+                bytes
+            }
+            None => {
+                self.answers.room_for(frame.memory_bytes()).await;
+                grpc_streams::frame(&frame.encode())
+            }
+        };
+        self.fork.accepts(self.callers_fork).then_some(bytes)
+    }
+
+    /// A view may wait long for its watcher. So it has one chunk on its way, and that holds up no answer or event.
+    async fn encode_chunk(&self, chunk: PeerWatchFrame, unsent: &Budget) -> Bytes {
+        unsent.room().await;
+        self.views.room().await;
+        self.meter.charge_elsewhere(charged(grpc_streams::frame(&chunk.encode()), unsent), &self.views)
     }
 
     async fn next_frame(&mut self) -> Option<PeerWatchFrame> {

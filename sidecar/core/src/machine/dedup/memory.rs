@@ -13,6 +13,11 @@ impl Machine {
         self.dedup.clients.get(&client).is_some_and(|it| request <= it.floor || it.results.get(request).is_some())
     }
 
+    /// Returns the size of the remembered outcomes.
+    pub fn outcomes_bytes(&self) -> u64 {
+        self.dedup.results_bytes as u64
+    }
+
     /// Returns the command that brings the remembered outcomes down to this size, unless they are within it.
     pub fn forgetting_due(&self, bytes_max: u64) -> Option<Command> {
         let mut bytes = self.dedup.results_bytes;

@@ -4,6 +4,7 @@
 //! refused. Here all methods share one copy. On the wire, a unary response is a stream of one message.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -11,6 +12,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use coterie_core::Rejection;
+use coterie_core::limits::DEADLINE_MS_DEFAULT;
 use coterie_env::budget::SMALL_BYTES;
 use coterie_proto::v1;
 use coterie_replication::Encoding;
@@ -62,7 +64,10 @@ impl Service {
         let requests = &ops.backend().env.budgets.requests;
         let mut charge = requests.charge(0);
         admit_body(requests, &mut charge, length).inspect_err(|it| ops.count_rejection(it)).map_err(to_status)?;
-        let message = reader.take(length).await?;
+        let timeout_ms = call.as_ref().map_or(DEADLINE_MS_DEFAULT, |call| call.timeout_ms);
+        let message = tokio::time::timeout(Duration::from_millis(timeout_ms), reader.take(length)).await;
+        let message = message
+            .map_err(|_| Status::deadline_exceeded("the request did not arrive in time; nothing was applied"))??;
 
         // A response before the end of its request would make the server reset the stream.
         if reader.length().await?.is_some() {

@@ -20,7 +20,7 @@ use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert::{self, Freshness};
 use crate::services::api::feed::{self, EventOrder, GroupFeed, JoinFeed, ViewKind};
-use crate::services::api::ops::WatchPermit;
+use crate::services::api::watch_permit::WatchPermit;
 
 impl Ops {
     /// Creates a group.
@@ -142,7 +142,7 @@ impl Ops {
             if request.ttl_ms != 0 {
                 return Err(invalid("ttl_ms", "applies only to leases; leave it out when joining with a stream"));
             }
-            let permit = self.watch_permit()?;
+            let permit = self.claim_permit()?;
             let claim = self.shard_claim_of_join(&request)?;
             let join = self.join_params(caller, request, PresenceKind::Stream)?;
             let is_brief = join.is_brief;

@@ -18,7 +18,7 @@ use crate::routing::location::PrimitiveLocation;
 use crate::routing::watch::{Watch, WatchUpdate};
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::map_feed::{MapFeed, MapMessage};
-use crate::services::api::ops::WatchPermit;
+use crate::services::api::watch_permit::WatchPermit;
 
 impl Ops {
     /// Creates a map.

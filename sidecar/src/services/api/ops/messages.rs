@@ -108,7 +108,7 @@ impl Ops {
         request: v1::ReceiveRequest,
     ) -> Result<BoxStream<'static, v1::ReceiveResponse>> {
         let receiving = self.run("receive_messages", call, OperationClass::Ordinary, async |caller| {
-            let permit = self.watch_permit()?;
+            let permit = self.claim_permit()?;
             let v1::ReceiveRequest { group, partition_group, member, connection } = request;
             let location = self.locate_group(&group, &partition_group, caller.deadline).await?;
             let (group, partition) = (location.group_name(), location.partition);

@@ -56,7 +56,7 @@ impl Ops {
         request: v1::ConsumeRequest,
     ) -> Result<BoxStream<'static, v1::ConsumeResponse>> {
         let consumer = self.run("consume_tasks", call, OperationClass::NewClaim, async |caller| {
-            let permit = self.watch_permit()?;
+            let permit = self.claim_permit()?;
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             self.backend().router.check_queue_name(&address.partition, &address.queue, caller.deadline).await?;
             let credit = match request.credit {

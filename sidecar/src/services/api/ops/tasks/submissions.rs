@@ -16,7 +16,7 @@ use crate::base::rejections::invalid;
 use crate::services::api::backend::Backend;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert;
-use crate::services::api::ops::WatchPermit;
+use crate::services::api::watch_permit::WatchPermit;
 
 /// A submission whose command is being written.
 pub(in crate::services::api) struct PendingSubmission {

@@ -1,0 +1,221 @@
+//! Large answers, views and many watches, through a client sidecar with little memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coterie_core::command::{Command, Condition, Envelope, MapOp};
+use coterie_core::machine::Machine;
+use coterie_core::{RequestId, version};
+use coterie_env::{Budgets, Env, FixedMemory};
+use coterie_proto::v1::map_event::Kind;
+use coterie_proto::v1::maps_client::MapsClient;
+use coterie_proto::v1::{self, MapEvent};
+use coterie_replication::Partition;
+use coterie_sidecar::{Deadline, Node};
+use futures_util::future::join_all;
+use tonic::transport::Channel;
+use tonic::{Status, Streaming};
+
+use crate::broken_link::until;
+use crate::client_sidecars::ready_member;
+use crate::common::{Sidecar, begin_client};
+
+const MIB: usize = 1 << 20;
+/// Each budget for traffic then has 4 MiB, and that for watches 8 MiB.
+const LIMIT_BYTES: u64 = 64 << 20;
+const VALUE_BYTES: usize = 256 << 10;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+struct Pod {
+    budgets: Arc<Budgets>,
+    port: u16,
+    maps: MapsClient<Channel>,
+    nodes: (Sidecar, Node),
+}
+
+fn limited(limit_bytes: u64) -> Env {
+    Env { memory: Arc::new(FixedMemory(Some(limit_bytes))), ..coterie_env::real() }
+}
+
+fn patient<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("coterie-timeout-ms", PATIENCE.as_millis().to_string().parse().unwrap());
+    request
+}
+
+async fn connect(port: u16) -> MapsClient<Channel> {
+    let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap();
+    MapsClient::new(endpoint.initial_stream_window_size(1 << 16).connect().await.unwrap())
+}
+
+impl Pod {
+    /// Starts a member and a client sidecar, and stores so many large values.
+    async fn with_values(count: usize) -> Self {
+        let (member, env) = (ready_member().await, limited(LIMIT_BYTES));
+        let budgets = Arc::clone(&env.budgets);
+        let (client, port) = begin_client(env, "pod", &member.node, 60_000).await;
+        until(|| client.ready().is_ok()).await;
+
+        let pod = Self { budgets, port, maps: connect(port).await, nodes: (member, client) };
+        for index in 0..count {
+            pod.put(&format!("large-{index:03}"), vec![7; VALUE_BYTES].into()).await;
+        }
+        pod
+    }
+
+    async fn put(&self, key: &str, value: Bytes) -> u64 {
+        let put = v1::PutRequest { map: "m".into(), key: key.into(), value, ..Default::default() };
+        self.maps.clone().put(patient(put)).await.unwrap().into_inner().revision
+    }
+
+    async fn get_first(&self) -> Bytes {
+        let get = v1::GetEntryRequest { map: "m".into(), key: "large-000".into(), ..Default::default() };
+        self.maps.clone().get(patient(get)).await.unwrap().into_inner().entry.unwrap().value
+    }
+}
+
+async fn watch(maps: &MapsClient<Channel>, prefix: &str) -> Result<Streaming<MapEvent>, Status> {
+    let watch = v1::WatchMapRequest { map: "m".into(), prefix: prefix.into(), ..Default::default() };
+    maps.clone().watch(patient(watch)).await.map(tonic::Response::into_inner)
+}
+
+async fn next(events: &mut Streaming<MapEvent>) -> Result<MapEvent, Status> {
+    loop {
+        let event = tokio::time::timeout(PATIENCE, events.message()).await.unwrap()?.unwrap();
+        if !matches!(event.kind, Some(Kind::Connection(_))) {
+            return Ok(event);
+        }
+    }
+}
+
+/// Reads the rest of a snapshot, and returns its keys.
+async fn snapshot_keys(events: &mut Streaming<MapEvent>) -> Result<Vec<String>, Status> {
+    let mut keys = Vec::new();
+    loop {
+        let Some(Kind::Snapshot(part)) = next(events).await?.kind else { panic!("the snapshot has not ended") };
+        keys.extend(part.entries.into_iter().map(|entry| entry.key));
+        if part.last {
+            return Ok(keys);
+        }
+    }
+}
+
+#[tokio::test]
+async fn reads_of_many_times_the_budget_all_succeed_within_it() {
+    let pod = Pod::with_values(1).await;
+    let read = async |_| {
+        assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
+        pod.budgets.answers.used()
+    };
+
+    let peak = join_all((0..200).map(read)).await.into_iter().max().unwrap();
+    assert!((VALUE_BYTES..2 * pod.budgets.answers.size()).contains(&peak), "{peak} bytes were charged");
+    until(|| pod.budgets.answers.used() == 0).await;
+}
+
+#[tokio::test]
+async fn a_view_beyond_the_budget_arrives_in_parts_with_the_writes_that_happen_meanwhile() {
+    const VALUES: usize = 64;
+    let pod = Pod::with_values(VALUES).await;
+    let expected: Vec<_> = (0..VALUES).map(|index| format!("large-{index:03}")).collect();
+    let watchers = (0..3).map(async |_| {
+        let mut events = watch(&connect(pod.port).await, "").await.unwrap();
+        assert!(pod.budgets.views.used() < VALUES * VALUE_BYTES / 2);
+        let revision = pod.put("large-000", "changed".into()).await;
+
+        assert_eq!(snapshot_keys(&mut events).await.unwrap(), expected);
+        while next(&mut events).await.unwrap().revision < revision {}
+        events
+    });
+    let watchers = join_all(watchers).await;
+
+    let last = pod.put("later", "1".into()).await;
+    for mut events in watchers {
+        let mut event = next(&mut events).await.unwrap();
+        while event.revision < last {
+            assert!(matches!(event.kind, Some(Kind::Put(_))), "{event:?}");
+            event = next(&mut events).await.unwrap();
+        }
+        assert!(matches!(event.kind, Some(Kind::Put(entry)) if entry.key == "later"));
+    }
+    until(|| pod.budgets.views.used() == 0).await;
+}
+
+#[tokio::test]
+async fn watchers_that_stop_reading_are_ended_for_those_that_need_their_memory() {
+    let pod = Pod::with_values(4).await;
+    let (unread, mut stalled) = (connect(pod.port).await, Vec::new());
+    while pod.budgets.answers.has_room() {
+        let charged = pod.budgets.answers.used();
+        stalled.push(watch(&unread, "").await.unwrap());
+        until(|| pod.budgets.answers.used() != charged).await;
+    }
+
+    assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
+    let views = join_all(stalled.iter_mut().map(snapshot_keys)).await;
+    assert!(views.iter().any(Result::is_err), "{views:?}");
+}
+
+#[tokio::test]
+async fn a_paused_view_holds_up_no_read_and_a_resync_that_breaks_off_starts_over() {
+    let pod = Pod::with_values(64).await;
+    let watch_after = async |after: &str| {
+        let watch = v1::WatchMapRequest { map: "m".into(), after: after.into(), ..Default::default() };
+        let mut events = connect(pod.port).await.watch(patient(watch)).await.unwrap().into_inner();
+        let first = next(&mut events).await.unwrap();
+        assert!(matches!(&first.kind, Some(Kind::Resync(part)) if !part.last && part.entries[0].key == "large-000"));
+        (first.id, events)
+    };
+
+    let (id, _paused) = watch_after("1.0.00000000").await;
+    let _also_paused = watch_after(&id).await;
+    assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
+    assert_eq!(pod.nodes.0.node.context().env().budgets.peer_answers.used() / VALUE_BYTES, 0);
+}
+
+#[tokio::test]
+async fn a_watch_beyond_the_memory_is_refused_by_name_and_leaves_room_for_a_connection() {
+    let pod = Pod::with_values(1).await;
+    let mut watches = Vec::new();
+    let refusal = loop {
+        match watch(&pod.maps, "quiet").await {
+            Ok(events) => watches.push(events),
+            Err(refusal) => break refusal,
+        }
+    };
+
+    assert_eq!(refusal.metadata().get("coterie-code").unwrap(), "limit_reached");
+    assert!(refusal.message().contains("8 MiB that the sidecar's memory limit allows"), "{refusal}");
+    let get = v1::GetEntryRequest { map: "m".into(), key: "large-000".into(), ..Default::default() };
+    connect(pod.port).await.get(patient(get)).await.unwrap();
+
+    drop(watches);
+    until(|| pod.budgets.open.used() < MIB).await;
+}
+
+#[tokio::test]
+async fn a_member_forgets_the_oldest_outcomes_that_exceed_their_share_of_its_memory() {
+    const SHARE_BYTES: u64 = MIB as u64;
+    let member = Sidecar::start_with(limited(8 * SHARE_BYTES)).await;
+    let context = member.node.context();
+    let is_current = |partition: &Partition| partition.with_machine(Machine::version) >= version::CORRECTED_CLOCKS;
+    let find = || context.partitions().all().into_iter().find(|(id, it)| !id.group.is_system() && is_current(it));
+    until(|| find().is_some()).await;
+    let (id, partition) = find().unwrap();
+    let outcomes_bytes = || partition.with_machine(Machine::outcomes_bytes);
+
+    let mut clients = 0..;
+    while outcomes_bytes() <= SHARE_BYTES {
+        let puts = clients.by_ref().take(256).map(|client| Envelope {
+            request: Some(RequestId { client: RequestId::numbered_client(client), ..context.router().mint() }),
+            command: Command::Map {
+                name: "m".into(),
+                op: MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::Always },
+            },
+        });
+        let written = context.router().write_all(&id, puts.collect(), Deadline::for_request(context.env())).await;
+        assert!(written.iter().all(Result::is_ok), "{:?}", written.iter().find(|it| it.is_err()));
+    }
+    until(|| outcomes_bytes() <= SHARE_BYTES).await;
+}
