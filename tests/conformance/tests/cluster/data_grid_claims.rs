@@ -10,7 +10,7 @@ use coterie_conformance::harness::{SESSION_TIMEOUT_MS, grpc, member_names, prepa
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::wire::primitives::{Primitives as _, acquire, put};
 use coterie_conformance::{Wire as _, eventually, run};
-use coterie_core::config::builder::{Builder, Profile};
+use coterie_core::config::builder::{Builder, Group, Profile};
 use coterie_proto::v1;
 
 use crate::data_directories::wipe;
@@ -27,6 +27,19 @@ async fn start_data_grid(configure: fn(Builder) -> Builder) -> (LocalCluster, [u
     });
     start(&cluster, [0, 1, 2]).await;
     let primary = leader_of(&cluster, "data", 2).await;
+    (cluster, [0, 1, 2].map(|offset| (primary + offset) % 3))
+}
+
+/// Starts members for a split, with the data on all three. Returns them, and their indexes with the primary first.
+///
+/// A paused process reads afterwards what was sent to it, so the majority may still record the minority's first
+/// removal of a backup. With one backup, it would then rightly wait for the paused primary.
+async fn start_for_split() -> (LocalCluster, [usize; 3]) {
+    let (cluster, _) = start_data_grid(|builder| {
+        builder.partition_group("all", Group::primary_backup().backups(2).min_in_sync(1)).default_partition_group("all")
+    })
+    .await;
+    let primary = leader_of(&cluster, "all", 3).await;
     (cluster, [0, 1, 2].map(|offset| (primary + offset) % 3))
 }
 
@@ -72,7 +85,7 @@ async fn assert_refuses_claims(cluster: &LocalCluster, index: usize) {
 #[test]
 fn s119_s125_a_minority_serves_maps_and_its_lock_passes_to_the_majority_with_a_higher_token() {
     run(async {
-        let (cluster, [minority, majority @ ..]) = start_data_grid(|builder| builder).await;
+        let (cluster, [minority, majority @ ..]) = start_for_split().await;
         let client = cluster.add("client", "client", |_, builder| builder.profile(Profile::Client)).expect("add");
         start(&cluster, [client]).await;
         let first = wait_for_lock(&cluster, minority, LOCK).await.token;
@@ -101,7 +114,7 @@ fn s119_s125_a_minority_serves_maps_and_its_lock_passes_to_the_majority_with_a_h
 #[test]
 fn s119_d4_a_minority_that_restarted_members_join_continues_above_the_tokens_of_the_lost_majority() {
     run(async {
-        let (cluster, [minority, majority @ ..]) = start_data_grid(|builder| builder).await;
+        let (cluster, [minority, majority @ ..]) = start_for_split().await;
         majority.iter().for_each(|index| cluster.pause(*index).expect("pause"));
         wait_for_write(&cluster, minority).await;
 
