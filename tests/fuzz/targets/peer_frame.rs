@@ -109,6 +109,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let query = peer::QueryRequest {
         partition: partition(),
         queries: vec![payload()],
+        bytes_max: Some(64),
         kind: 1,
         timeout_ms: 9,
         span_contexts: vec![7; 24].into(),
