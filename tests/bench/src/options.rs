@@ -57,6 +57,9 @@ pub struct Options {
     /// How often the leader is killed, and how often it is stopped.
     #[arg(long, default_value_t = 20)]
     pub failovers: u32,
+    /// How many quiet prefix watches one pod has while the leader is killed or stopped. NATS is measured without them.
+    #[arg(long, default_value_t = 0)]
+    pub quiet_watches: usize,
     /// The seed for keys and values.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,

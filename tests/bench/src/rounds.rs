@@ -269,6 +269,12 @@ impl<'a> Rounds<'a> {
             ));
             let mut all = Vec::new();
             for _ in 0..self.options.failovers {
+                if self.options.quiet_watches > 0 {
+                    cluster
+                        .hold_quiet_watches(self.options.quiet_watches, &setup)
+                        .await
+                        .context("open quiet watches")?;
+                }
                 let ms = self.stop(&*cluster, system, peer_tls, what).await?;
                 all.push(format!("{ms:.0}"));
             }

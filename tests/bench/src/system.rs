@@ -93,6 +93,10 @@ pub trait Cluster: Send + Sync {
     async fn shut_down(self: Box<Self>) -> Result<()> {
         Ok(())
     }
+    /// Makes one pod hold so many watches of different prefixes, and open them elsewhere when their member stops.
+    async fn hold_quiet_watches(&self, _count: usize, _setup: &Setup) -> Result<()> {
+        Ok(())
+    }
     /// Opens a new connection to a member.
     async fn connect(&self, index: usize) -> Result<Arc<dyn Connection>>;
 }

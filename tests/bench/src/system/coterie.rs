@@ -4,7 +4,7 @@ mod connection;
 mod operations;
 mod worker;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -12,8 +12,11 @@ use async_trait::async_trait;
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan, standard_groups};
 use coterie_core::config::PARTITIONS_DEFAULT;
 use coterie_core::config::builder::{Builder, Group, Profile, Security};
-use coterie_proto::v1::StatusRequest;
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
+use coterie_proto::v1::maps_client::MapsClient;
+use coterie_proto::v1::{MapEvent, StatusRequest, WatchMapRequest};
+use tokio::sync::OnceCell;
+use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::{Cluster, Connection, READY_TIMEOUT, SHARDS, Setup, Storage};
@@ -27,6 +30,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 pub struct Members {
     cluster: LocalCluster,
     names: Vec<String>,
+    quiet_watches: OnceCell<Vec<Mutex<Streaming<MapEvent>>>>,
 }
 
 impl Members {
@@ -58,7 +62,7 @@ impl Members {
         for index in 0..MEMBERS {
             cluster.spawn(index).context("start a member")?;
         }
-        let members = Self { cluster, names };
+        let members = Self { cluster, names, quiet_watches: OnceCell::new() };
         members.wait_ready().await?;
         Ok(members)
     }
@@ -143,6 +147,23 @@ impl Cluster for Members {
             self.cluster.stop(index).await.context("stop a client sidecar")?;
         }
         self.cluster.stop_all().await.context("stop the members").map(drop)
+    }
+
+    /// The pod's client sidecar chooses their member, and opens them again.
+    async fn hold_quiet_watches(&self, count: usize, setup: &Setup) -> Result<()> {
+        let open = async || {
+            let mut maps = MapsClient::new(channel(self.add_client_sidecar(setup).await?).await?);
+            let mut watches = Vec::new();
+            for number in 0..count {
+                let watch =
+                    WatchMapRequest { map: "quiet".to_owned(), prefix: format!("{number}/"), ..Default::default() };
+                let mut events = maps.watch(watch).await?.into_inner();
+                events.message().await?.context("a watch has ended before its snapshot")?;
+                watches.push(Mutex::new(events));
+            }
+            anyhow::Ok(watches)
+        };
+        self.quiet_watches.get_or_try_init(open).await.map(drop)
     }
 
     async fn connect(&self, index: usize) -> Result<Arc<dyn Connection>> {

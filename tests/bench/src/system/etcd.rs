@@ -8,6 +8,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
 use coterie_cli::local::ports;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio_stream::StreamExt as _;
+use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::go_binary::GoBinary;
@@ -28,13 +32,15 @@ pub const BINARY: GoBinary = GoBinary { name: "etcd", module: "go.etcd.io/etcd/s
 pub struct Members {
     endpoints: Vec<String>,
     processes: Processes,
+    quiet_watcher: Mutex<JoinSet<Result<()>>>,
 }
 
 impl Members {
     /// Starts the members with fresh data directories, and returns when each serves.
     pub async fn start(setup: &Setup) -> Result<Self> {
         let (endpoints, launches) = launches(setup)?.into_iter().unzip();
-        let members = Self { endpoints, processes: Processes::start(&setup.binary, launches)? };
+        let members =
+            Self { endpoints, processes: Processes::start(&setup.binary, launches)?, quiet_watcher: Mutex::default() };
         members.wait_ready().await?;
         Ok(members)
     }
@@ -55,6 +61,25 @@ async fn serves(endpoint: &str) -> Result<()> {
     let key = wire::RangeRequest { key: "ready".into(), ..Default::default() };
     wire::kv_client::KvClient::new(channel).range(key).await?;
     Ok(())
+}
+
+/// Opens watches of different prefixes on one stream, as etcd's client does.
+async fn watch_quietly(endpoint: &str, count: usize) -> Result<Streaming<wire::WatchResponse>> {
+    let create = |number| {
+        let create = wire::WatchCreateRequest {
+            key: format!("quiet/{number}/").into(),
+            range_end: format!("quiet/{number}0").into(),
+        };
+        wire::WatchRequest { request: Some(wire::watch_request::Request::Create(create)) }
+    };
+    let requests = tokio_stream::iter((0..count).map(create)).chain(tokio_stream::pending());
+    let mut client = wire::watch_client::WatchClient::new(channel(endpoint, READY_TIMEOUT).await?);
+
+    let mut responses = client.watch(requests).await?.into_inner();
+    for _ in 0..count {
+        responses.message().await?.filter(|response| response.created).context("etcd has not created a watch")?;
+    }
+    Ok(responses)
 }
 
 /// Returns each member's client endpoint, and how to start it.
@@ -132,6 +157,21 @@ impl Cluster for Members {
     async fn restart(&self, index: usize) -> Result<()> {
         self.processes.spawn(index)?;
         self.wait_ready().await
+    }
+
+    async fn hold_quiet_watches(&self, count: usize, _: &Setup) -> Result<()> {
+        let mut watcher = self.quiet_watcher.lock().await;
+        watcher.shutdown().await;
+
+        let leader = self.leader().await?;
+        let next = self.endpoints[(leader + 1) % MEMBERS].clone();
+        let mut responses = watch_quietly(&self.endpoints[leader], count).await?;
+        watcher.spawn(async move {
+            while let Ok(Some(_)) = responses.message().await {}
+            let _reopened = watch_quietly(&next, count).await?;
+            std::future::pending().await
+        });
+        Ok(())
     }
 
     async fn connect(&self, index: usize) -> Result<Arc<dyn Connection>> {
