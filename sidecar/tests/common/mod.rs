@@ -14,7 +14,8 @@ use coterie_core::config::{Config, Overrides};
 use coterie_env::Env;
 use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_sidecar::base::state::SidecarState;
-use coterie_sidecar::node::{Node, Options};
+use coterie_sidecar::base::versions::Versions;
+use coterie_sidecar::node::{Node, Options, Sizes};
 use tonic::transport::Channel;
 
 pub struct Sidecar {
@@ -54,14 +55,15 @@ impl Sidecar {
 
 /// Starts a cluster of one without waiting for it. Returns the node and its API port.
 pub async fn begin(env: Env, data_directory: PathBuf) -> (Node, u16) {
+    begin_with(env, data_directory, Versions::default()).await
+}
+
+/// Like `begin`, with the given versions.
+pub async fn begin_with(env: Env, data_directory: PathBuf, versions: Versions) -> (Node, u16) {
     let ports = free_ports(3);
     let config = config(&["one"], &ports[..1], 0, &ports[1..]);
-    (
-        Node::start(Options { env, config, data_directory, api_socket: None, api_token: None, metrics_token: None })
-            .await
-            .unwrap(),
-        ports[1],
-    )
+    let options = Options { env, config, data_directory, api_socket: None, api_token: None, metrics_token: None };
+    (Node::start_with(options, Sizes::default(), versions).await.unwrap(), ports[1])
 }
 
 /// Starts three sidecars of one cluster in this process, and waits until they run.

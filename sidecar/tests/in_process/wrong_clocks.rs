@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use coterie_core::command::{Command, Envelope};
 use coterie_core::limits::{DEADLINE_MS_MAX, RESULT_AGE_MS_MAX};
-use coterie_core::{MapName, RequestId, SessionId, version};
-use coterie_env::Env;
+use coterie_core::{ErrorCode, MapName, PartitionId, Rejection, RequestId, SessionId, version};
+use coterie_env::{Clock as _, Env};
 use coterie_proto::v1;
 use coterie_proto::v1::maps_client::MapsClient;
+use coterie_sidecar::base::versions::Versions;
 use coterie_sidecar::{Deadline, Node};
 use uuid::Uuid;
 
 use crate::broken_link::until;
 use crate::common::clock::SkippingClock;
-use crate::common::{Sidecar, begin_client, begin_three_in, groups_at};
+use crate::common::{Sidecar, begin_client, begin_three_in, begin_with, groups_at};
 
 const HOUR_MS: i64 = 3_600_000;
 /// More clients than a partition keeps when they are idle.
@@ -44,6 +45,30 @@ async fn put(port: u16, id: Option<RequestId>) -> Result<u64, tonic::Status> {
 
 fn numbered(client: u128, number: u64) -> RequestId {
     RequestId { client: RequestId::numbered_client(client), request: Uuid::now_v7().as_u128() }.issued_at(number)
+}
+
+/// A command that changes nothing in any partition.
+const IDLE: Command = Command::CloseSession(SessionId(0));
+
+/// Lets many clients write once with clocks that are eight hours ahead, and waits until the partition forgets them.
+async fn forget_clients_ahead(node: &Node, clock: &SkippingClock, partition: &PartitionId) {
+    let (router, env) = (node.context().router(), node.context().env());
+    let ahead = now_ms().saturating_add_signed(8 * HOUR_MS);
+    let idle = |client| Envelope { request: Some(numbered(client, ahead)), command: IDLE };
+    let written = router.write_all(partition, (1..=CLIENTS).map(idle).collect(), Deadline::for_request(env)).await;
+    assert!(written.iter().all(Result::is_ok));
+
+    let (time_ms, skip_ms) =
+        (router.with_local_machine(partition, |it| it.time_ms()).unwrap(), RESULT_AGE_MS_MAX + DEADLINE_MS_MAX);
+    let wall_ms = clock.wall_ms() + skip_ms;
+    clock.skip(skip_ms);
+    clock.set_wall_ahead((wall_ms - now_ms()).cast_signed());
+    until(|| router.with_local_machine(partition, |it| !it.are_results_due(time_ms + skip_ms, wall_ms)).unwrap()).await;
+}
+
+async fn write_to_management(node: &Node) -> Result<(), Rejection> {
+    let (router, deadline) = (node.context().router(), Deadline::for_request(node.context().env()));
+    router.write(router.mint(), &PartitionId::system(), IDLE, deadline).await.map(drop)
 }
 
 #[tokio::test]
@@ -77,19 +102,10 @@ async fn d11_writes_go_on_after_clients_with_higher_numbers_are_forgotten() {
     let clock = SkippingClock::new();
     let member = Sidecar::start_with(env_with(&clock)).await;
     until_upgraded(&member.node).await;
-    let (router, env) = (member.node.context().router(), member.node.context().env());
+    let router = member.node.context().router();
     let partition = router.locate(None, &(&MapName::from("m")).into()).unwrap().partition;
     until(|| router.with_local_machine(&partition, |it| it.version()) == Some(version::MACHINE_VERSION)).await;
-
-    let ahead = now_ms().saturating_add_signed(8 * HOUR_MS);
-    let idle =
-        |client| Envelope { request: Some(numbered(client, ahead)), command: Command::CloseSession(SessionId(0)) };
-    let written = router.write_all(&partition, (1..=CLIENTS).map(idle).collect(), Deadline::for_request(env)).await;
-    assert!(written.iter().all(Result::is_ok));
-    let (time_ms, skip_ms) =
-        (router.with_local_machine(&partition, |it| it.time_ms()).unwrap(), RESULT_AGE_MS_MAX + DEADLINE_MS_MAX);
-    clock.skip(skip_ms);
-    until(|| router.with_local_machine(&partition, |it| !it.are_results_due(time_ms + skip_ms, 0)).unwrap()).await;
+    forget_clients_ahead(&member.node, &clock, &partition).await;
 
     let low = numbered(0, now_ms());
     let refused = put(member.port, Some(low)).await.unwrap_err();
@@ -100,4 +116,26 @@ async fn d11_writes_go_on_after_clients_with_higher_numbers_are_forgotten() {
     for port in [member.port, client_port] {
         put(port, None).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn d11_a_management_group_that_a_corrected_clock_has_left_read_only_heals_at_the_upgrade() {
+    let (folder, clock) = (tempfile::tempdir().unwrap(), SkippingClock::new());
+    clock.set_wall_ahead(8 * HOUR_MS);
+    let (released, _) = begin_with(env_with(&clock), folder.path().into(), Versions::default().capped(13)).await;
+    until(|| released.ready().is_ok() && released.context().router().machine_version() == 13).await;
+    forget_clients_ahead(&released, &clock, &PartitionId::system()).await;
+    released.stop().await;
+    drop(released);
+
+    let (corrected, _) = begin_with(coterie_env::real(), folder.path().into(), Versions::default().capped(13)).await;
+    until(|| corrected.ready().is_ok()).await;
+    assert_eq!(write_to_management(&corrected).await.unwrap_err().code, ErrorCode::Expired);
+    corrected.stop().await;
+    drop(corrected);
+
+    let (upgraded, port) = begin_with(coterie_env::real(), folder.path().into(), Versions::default()).await;
+    until_upgraded(&upgraded).await;
+    write_to_management(&upgraded).await.unwrap();
+    put(port, None).await.unwrap();
 }
