@@ -84,7 +84,10 @@ impl Bounds {
 
         // How long the event may hold up writes, and how long keep-alives.
         let (outage, unconfirmed) = match event {
-            None | Some(Event::Formation | Event::FollowerDown | Event::Eviction | Event::CatchUp | Event::WrongClocks) => (0, 0),
+            None
+            | Some(Event::Formation | Event::FollowerDown | Event::Eviction | Event::CatchUp | Event::WrongClocks) => {
+                (0, 0)
+            }
             Some(Event::LeaderCrash | Event::FullReset) => (election + reconnect, election + reconnect),
             Some(Event::PodReset) => (reconnect, reconnect),
             // Only the missing answer to a keep-alive may reveal the silence.
