@@ -24,6 +24,8 @@ CALLS = re.findall(r"^(?:\$ )?(curl .*)", "".join(BLOCKS), re.MULTILINE)
 MANUAL_ADDRESS = re.compile(r"localhost:73[012]0")
 ABOUT_THE_STATE = r"\w+_unknown|stale_term|revision_mismatch|exists_differently|lock_held|not_receiving|out_of_range"
 """The manual names members and tasks that do not exist, so these rejections are right."""
+UNISSUED_TOKEN = r"fence: carries \d+, which .* has not issued"
+"""The manual's terms and tokens are those of another cluster."""
 
 
 def confirmed(call: str) -> str:
@@ -62,11 +64,13 @@ def test_recorded_calls_get_the_recorded_responses() -> None:
 def test_a_call_is_understood(call: str, endpoint: str) -> None:
     assert MANUAL_ADDRESS.search(call)
     command = shlex.split(MANUAL_ADDRESS.sub(endpoint, confirmed(call)))
-    command += ["--silent", "--noproxy", "*", "--dump-header", "-", "--output", "/dev/null"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as curl:
+    command += ["--silent", "--noproxy", "*", "--dump-header", "-", "--output", "-"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, errors="replace") as curl:
         try:
             assert curl.stdout is not None
             head = "".join(takewhile(str.strip, curl.stdout))
+            problem = curl.stdout.read() if "coterie-code:" in head else ""
         finally:
             curl.kill()  # a stream does not end
-    assert re.search(rf"\AHTTP/\S+ 2|^coterie-code: ({ABOUT_THE_STATE})$", head, re.MULTILINE), head
+    understood = rf"\AHTTP/\S+ 2|^coterie-code: ({ABOUT_THE_STATE})$|{UNISSUED_TOKEN}"
+    assert re.search(understood, head + problem, re.MULTILINE), head + problem
