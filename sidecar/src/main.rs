@@ -307,10 +307,11 @@ async fn run(run: Run) -> anyhow::Result<()> {
     let member = config.local.name.clone();
     let (api_socket, api_token) = (Some(api_socket), required_token()?);
     let metrics_token = std::env::var("COTERIE_METRICS_TOKEN").ok().filter(|token| !token.trim().is_empty());
-    let env = if run.api_own_user {
-        coterie_env::real::with_private_ports(vec![config.api.port(), config.health.port()])
-    } else {
-        coterie_env::real()
+    let env = match (run.api_own_user, &api_token) {
+        (false, _) => coterie_env::real(),
+        // The token decides who may call the API, so a program of another user can be given it.
+        (true, Some(_)) => coterie_env::real::with_private_ports(vec![config.health.port()]),
+        (true, None) => coterie_env::real::with_private_ports(vec![config.api.port(), config.health.port()]),
     };
     let options = Options { env, config, data_directory, api_socket, api_token, metrics_token };
     let node = tokio::select! {

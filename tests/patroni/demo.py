@@ -1,5 +1,6 @@
 """`make patroni`: runs three members, three client sidecars and three Patronis with PostgreSQL until Ctrl-C."""
 
+import os
 import signal
 from contextlib import suppress
 
@@ -15,7 +16,8 @@ def main() -> None:
         for node in cluster.nodes:
             print(f"{node.name}: Patroni has the process ID {node.patroni.process.pid}; psql {node.dsn}")
 
-        print(f"\nTry in another terminal:\n  {SCRIPTS / 'patronictl'} -c {cluster.nodes[0].config} switchover")
+        patronictl = f"COTERIE_TOKEN={os.environ['COTERIE_TOKEN']} {SCRIPTS / 'patronictl'}"
+        print(f"\nTry in another terminal:\n  {patronictl} -c {cluster.nodes[0].config} switchover")
         print("\nCtrl-C stops everything and deletes the databases.", flush=True)
         signal.pause()
 

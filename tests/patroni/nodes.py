@@ -194,7 +194,8 @@ class PatroniCluster:
 
 def environment() -> dict[str, str]:
     """The caller's PATRONI_ and PG variables could name another cluster."""
-    return {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "PYTHONDONTWRITEBYTECODE": "1"}
+    inherited = {name: value for name, value in os.environ.items() if name in ("PATH", "COTERIE_TOKEN")}
+    return inherited | {"LANG": "C.UTF-8", "PYTHONDONTWRITEBYTECODE": "1"}
 
 
 def close_with_children(patroni: Daemon) -> None:

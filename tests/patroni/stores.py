@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import secrets
 import shutil
 import signal
 import sys
@@ -15,6 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Thread
 from typing import Any
+from unittest.mock import patch
 
 from coterie import sync
 from local_cluster import PROGRAMS, local_cluster
@@ -69,7 +71,9 @@ def coterie_leader(endpoint: str) -> str | None:
 @contextmanager
 def coterie_store(logs: Path) -> Iterator[Store]:
     options = ["--clients=3", f"--restart-delay={DOWN_SECONDS}s", f"--dir={logs / 'store'}"]
-    with local_cluster(*options, sidecar=SIDECAR) as cluster:
+    # Patroni may run as another user, whom only a token admits.
+    token = patch.dict(os.environ, COTERIE_TOKEN=secrets.token_hex(16))
+    with token, local_cluster(*options, sidecar=SIDECAR) as cluster:
         processes = {each["name"]: SupervisedSidecar(each["pid"]) for each in cluster.sidecars}
         members, clients = cluster.sidecars[:3], cluster.sidecars[3:]
 

@@ -90,7 +90,8 @@ struct SystemListener {
 
 /// Fails unless a connection from this machine belongs to this process's user or to root.
 fn require_own_user(stream: &TcpStream, from: SocketAddr) -> io::Result<()> {
-    const REFUSAL: &[u8] = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\nthis cluster belongs to another user\n";
+    const REFUSAL: &[u8] = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n\
+        this cluster belongs to another user; to share its API, start it with COTERIE_TOKEN\n";
 
     let user = socket_owner::user(from, stream.local_addr()?)?;
     if [0, rustix::process::geteuid().as_raw()].contains(&user) {
@@ -109,7 +110,7 @@ impl Listener for SystemListener {
             let from = SocketAddr::new(from.ip().to_canonical(), from.port());
             match self.is_private.then(|| require_own_user(&stream, from)) {
                 Some(Err(error)) => {
-                    tracing::warn!(%from, %error, "connection refused: only this cluster's user may call")
+                    tracing::warn!(%from, %error, "connection of another user refused; COTERIE_TOKEN shares the API")
                 }
                 Some(Ok(())) | None => break (stream, from),
             }

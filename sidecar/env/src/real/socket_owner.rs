@@ -1,4 +1,4 @@
-//! The user who has opened a TCP connection on this machine. See sock_diag(7).
+//! Finds the user who has opened a TCP connection on this machine. See sock_diag(7).
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -10,6 +10,7 @@ use coterie_conformance::run;
 
 /// Lists what the group or other users may access, except sockets.
 const OPEN_FILES: &str = "find . -mindepth 1 ! -type s -perm /077";
+const NOBODY: u32 = 65_534;
 
 fn shell(directory: &Path, line: &str) -> String {
     let output = Command::new("sh").args(["-ec", line]).current_dir(directory).output().expect("run sh");
@@ -41,7 +42,6 @@ fn a_local_cluster_is_closed_to_other_users_whatever_the_umask() {
 
 #[test]
 fn a_local_cluster_answers_no_other_user() {
-    const NOBODY: u32 = 65_534;
     run(async {
         let cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
         start_with_umask(&cluster, "022").await;
@@ -57,8 +57,30 @@ fn a_local_cluster_answers_no_other_user() {
         // Only root can become another user.
         if rustix::process::geteuid().is_root() {
             let answer = curl().uid(NOBODY).output().expect("run curl").stdout;
-            assert_eq!(String::from_utf8_lossy(&answer), "this cluster belongs to another user\n");
+            assert!(answer.starts_with(b"this cluster belongs to another user"), "{answer:?}");
         }
+    });
+}
+
+#[test]
+fn the_token_of_a_local_cluster_admits_another_user() {
+    run(async {
+        let mut cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
+        cluster.set_variable("COTERIE_TOKEN", "secret");
+        cluster.spawn(0).expect("start");
+        cluster.wait_ready(READY_TIMEOUT).await.expect("it becomes ready");
+
+        let status_with = |token: &str| {
+            let mut curl = Command::new("curl");
+            curl.args(["--silent", "--noproxy", "*", "--output", "/dev/null", "--write-out", "%{http_code}"]);
+            curl.args(["--oauth2-bearer", token, &format!("{}/v1/status", cluster.endpoint(0))]);
+            if rustix::process::geteuid().is_root() {
+                curl.uid(NOBODY);
+            }
+            curl.output().expect("run curl").stdout
+        };
+        assert_eq!(status_with("secret"), b"200");
+        assert_eq!(status_with("guess"), b"403");
     });
 }
 
