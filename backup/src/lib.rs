@@ -7,7 +7,7 @@
 //! | `maps` | the entries of one map, without a restore |
 //! | `take`, `restore` | the calls to the `members` |
 //!
-//! docs/design/backups.md gives the reasons.
+//! docs/design/backup-and-recovery.md gives the reasons.
 
 mod archive;
 mod frames;

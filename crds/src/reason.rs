@@ -127,7 +127,7 @@ reasons! {
     NoMemberAnswers => "No sidecar responds to the operator.",
         "Check that the pods run, and that the operator can reach their port 7301.";
     PartitionsWithoutQuorum => "Partitions have no leader with a quorum.",
-        "Bring the members back. If a majority of the volumes is permanently lost, create a [Recovery](../operations/backup-and-recovery.md).";
+        "Bring the members back. If a majority of the volumes is permanently lost, create a [Recovery](../operations/backup-and-recovery.md#recover-from-a-lost-majority).";
     ReplicasLag => "Replicas are behind or unreachable.", "Check the pods and the network of the members that host them.";
     WritesRefused => "Partitions reject writes, because [memory or disk space](../operations/capacity.md) is short or fewer than `minInSync` replicas are in sync. Or they are stalled: writes wait and none commits.",
         "Raise the memory limit or the volume size, delete data, bring the backups back, or repair the slow member. The message has the cause.";
@@ -222,7 +222,7 @@ reasons! {
     BackupRunning => "A Job takes the backup.", "Wait. If its pod does not start, correct what the message quotes.";
     BackupCompleted => "The backup's file is complete.", NOTHING;
     BackupFailed => "A Backup has failed, and is not repeated. A schedule reports this until a later Backup completes.",
-        "Correct what the message quotes, and [take another backup](../operations/backups-on-kubernetes.md).";
+        "Correct what the message quotes, and [take another backup](../operations/backup-and-recovery.md).";
     BackupCopied => "A tool such as Velero has created the Backup again without its status, so it is skipped.",
         "Delete it. To restore the earlier file, set `storage` and `file` in `spec.bootstrap.backup`.";
     BackupCreated => "A schedule has created a Backup.", NOTHING;

@@ -74,7 +74,6 @@ mod tests {
     const PAGES: [&str; 19] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
-        "docs/operations/backups-on-kubernetes.md",
         "docs/operations/capacity.md",
         "docs/operations/hibernation.md",
         "docs/operations/kubectl-plugin.md",
@@ -91,12 +90,14 @@ mod tests {
         "docs/operations/uninstall.md",
         "docs/operations/upgrade.md",
         "docs/operations/workloads.md",
+        "docs/reference/backup-and-recovery.md",
     ];
 
     #[test]
     fn every_sh_block_is_valid_bash_and_named_by_a_scenario() -> Result<()> {
         let operations = std::fs::read_dir(repository()?.join("docs/operations"))?.count();
-        assert_eq!(operations + 1, PAGES.len(), "PAGES must list every page of docs/operations");
+        let listed = PAGES.iter().filter(|path| path.starts_with("docs/operations/")).count();
+        assert_eq!(operations, listed, "PAGES must list every page of docs/operations");
         let mut scenarios = std::fs::read_to_string(repository()?.join("tests/e2e/kind.sh"))?;
         read_sources(&repository()?.join("tests/e2e/src/scenarios"), &mut scenarios)?;
         for path in PAGES {

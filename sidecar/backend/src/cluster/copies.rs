@@ -1,4 +1,4 @@
-//! Continues a cluster from copies of its volumes, in a new timeline; see docs/design/copied-volumes.md.
+//! Continues a cluster from copies of its volumes, in a new timeline; see docs/design/backup-and-recovery.md.
 //!
 //! ```text
 //! the voter with the newest copy              every other member

@@ -1,4 +1,5 @@
-//! A member's part in restoring a backup. The caller of the admin service drives the steps; see docs/design/backups.md.
+//! A member's part in restoring a backup. The caller of the admin service drives the steps; see
+//! docs/design/backup-and-recovery.md.
 
 use coterie_core::command::{self, RegistryOp, Reply, RestoreOp, RestorePlan, RestoredTenants};
 use coterie_core::machine::Machine;

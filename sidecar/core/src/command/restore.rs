@@ -1,4 +1,4 @@
-//! The steps of a restore in the management group; docs/design/backups.md has the whole sequence.
+//! The steps of a restore in the management group; docs/design/backup-and-recovery.md has the whole sequence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

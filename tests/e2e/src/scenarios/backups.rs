@@ -18,7 +18,7 @@ const LATER_ENTRY: &str = "/v1/maps/kept/entries/later";
 const TRIAL: &str = "trial";
 
 pub(super) fn scheduled_backups(context: &Context<'_>) -> Result<()> {
-    let page = Page::read("docs/operations/backups-on-kubernetes.md")?;
+    let page = Page::read("docs/operations/backup-and-recovery.md")?;
     form_without_definitions(context)?;
     Api::open(&context.kube, "orders-0")?.request("PUT", ENTRY, Some(&json!("value")))?.ok()?;
     for heading in ["Schedule backups", "Take one backup"] {

@@ -29,7 +29,7 @@ pub(super) fn copied_volumes(context: &Context<'_>) -> Result<()> {
 }
 
 fn check_copy(context: &Context<'_>, original: &Fixture<'_>, restored: &Context<'_>) -> Result<()> {
-    let page = Page::read("docs/operations/backup-and-recovery.md")?;
+    let page = Page::read("docs/reference/backup-and-recovery.md")?;
     for claim in context.kube.list("persistentvolumeclaims", "")? {
         copy_volume(&claim, restored)?;
     }

@@ -81,7 +81,7 @@ fn back_up_and_restore(former: &Context<'_>, context: &Context<'_>, storage: &Ob
 
     let (runtime, clients) = start_clients(former)?;
     let started = clients.history().next();
-    former.step(&Page::read("docs/operations/backups-on-kubernetes.md")?.run(former, "Use object storage")?);
+    former.step(&Page::read("docs/operations/backup-and-recovery.md")?.run(former, "Use object storage")?);
     let interval = started..clients.history().next();
     // The restored counters must also exceed those that the backup does not know.
     wait_for_counters(clients.history())?;
