@@ -8,8 +8,8 @@ use jiff::{Span, SpanRelativeTo};
 /// Parses a number of seconds, or a duration with units: `30`, `1.5`, `500ms`, `1h30m`, `1d`.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     let text = text.trim();
-    if has_ambiguous_comma(text) {
-        return Err("the comma may separate thousands or start a fraction; write 1500s or 1.5s, not 1,500s");
+    if text.contains(',') {
+        return Err("a comma may separate thousands or start a fraction; write 1500s or 1.5s, not 1,500s");
     }
 
     let with_units = || {
@@ -18,16 +18,6 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     };
     let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     seconds.or_else(with_units).ok_or("use seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 1d")
-}
-
-/// Returns whether a comma may be a thousands separator, as in `1,500s`. jiff reads it as a decimal comma, which is the
-/// only meaning in `1,5s`, `0,500s` and `00:00:01,500`.
-fn has_ambiguous_comma(text: &str) -> bool {
-    text.match_indices(',').any(|(at, _)| {
-        let whole = text[..at].rsplit(|c: char| !c.is_ascii_digit() && c != ':').next().unwrap_or_default();
-        let digits_after = text[at + 1..].bytes().take_while(u8::is_ascii_digit).count();
-        digits_after == 3 && whole.parse::<u64>().is_ok_and(|whole| whole > 0)
-    })
 }
 
 /// Parses `--confirm-timeout`, which has the bounds of a session timeout.
@@ -69,15 +59,12 @@ mod tests {
     }
 
     #[test]
-    fn a_comma_is_refused_only_where_it_may_separate_thousands() {
-        for text in ["1,000s", "1,000", "86,400 seconds", "2,500ms", "1,440m", "1h 1,000s", "1,000,000ms", "PT3,600S"] {
+    fn a_comma_and_other_separators_of_thousands_are_refused() {
+        for text in ["1,000s", "1,000", "86,400 seconds", "1h 1,000s", "PT3,600S", "1,5s"] {
             assert!(duration(text).unwrap_err().contains("thousands"), "{text}");
         }
         for text in ["1 000s", "1'000s", "1_000s", "1.000.000ms", "1, 000s", "1\u{202f}000s", "1.000,5s"] {
             assert!(duration(text).is_err(), "{text}");
-        }
-        for text in ["1,5s", "1,50s", "1.500s", "0,025m", "1s, 500ms", "00:00:01,500"] {
-            assert_eq!(duration(text), Ok(Duration::from_millis(1_500)), "{text}");
         }
     }
 

@@ -167,14 +167,14 @@ codes! {
     /// The partition's replicas are short of memory or disk space, or have used up a disk quota. Nothing was applied.
     /// The message names the members and what they lack. Reads, watches, deletions, sessions and elections continue.
     /// [Capacity](../operations/capacity.md) says which writes stop when. A partition group at its
-    /// [memory quota](../operations/quotas.md) returns this code too, with what takes the space.
+    /// [memory quota](../operations/tenants.md#set-quotas) returns this code too, with what takes the space.
     ///
     /// **What to do:** delete data, drain queues, or give those members a higher memory limit or a larger volume.
     /// Writes resume by themselves once there is space.
     StorageFull = "storage_full", 8, 507, Later;
     /// The sidecar or the partition has more requests than it can accept at the moment, large requests or answers fill the sidecar's
     /// [memory for traffic](../operations/capacity.md#memory-for-traffic), or writes in flight may fill a
-    /// [memory quota](../operations/quotas.md#memory). Nothing was applied.
+    /// [memory quota](rights-and-quotas.md#the-memory-quota). Nothing was applied.
     ///
     /// **What to do:** retry with backoff. If it persists, spread the work over more partitions or give the sidecars
     /// more CPU, or more memory if the message names that.
@@ -210,7 +210,7 @@ codes! {
     Unknown = "unknown", 2, 504, Later;
     /// The retry is so late that the partition cannot tell whether the request was applied. The retry itself was not
     /// applied. Outcomes are kept for 10 minutes, and for the last 128 requests of a client. A partition group far above
-    /// its [memory quota](../operations/quotas.md#the-allowance-for-bookkeeping) forgets them sooner.
+    /// its [memory quota](rights-and-quotas.md#the-allowance-for-bookkeeping) forgets them sooner.
     ///
     /// **What to do:** read the state, check whether the change is there, and if not, send it as a new request.
     Expired = "expired", 9, 409, Never;
@@ -241,7 +241,8 @@ codes! {
     /// empty volume, under its own name.
     DirectoryCopied = "directory_copied", 9, 409, Never;
     /// The caller is not allowed to do this. On the application API, the token is missing, the request has a [foreign
-    /// `Host` or `Origin`](api.md#browsers), or the sidecar lacks the [right](rights.md) in the partition group. On the
+    /// `Host` or `Origin`](api.md#browsers), or the sidecar lacks the [right](../operations/tenants.md#grant-rights)
+    /// in the partition group. On the
     /// peer port, the certificate has the wrong role: a client cannot vote, and only the operator may use the admin service.
     /// A pod also gets this code after its namespace's [default partition group](../operations/tenants.md) was deleted.
     ///

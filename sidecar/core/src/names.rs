@@ -37,14 +37,22 @@ pub fn check_new(field: &str, name: &str) -> Result<(), Rejection> {
     if fixed == name {
         return Ok(());
     }
-    let cause = match name.chars().find(|character| is_invisible(*character) || is_special_space(*character)) {
-        Some(found) if is_invisible(found) => format!("contains the invisible character U+{:04X}", u32::from(found)),
-        Some(found) => format!("contains U+{:04X}, which looks like a space", u32::from(found)),
+    let cause = match hidden_character(name) {
+        Some(cause) => cause,
         None if name.trim() != name => "begins or ends with a space".to_owned(),
         None => "is not in Unicode normalization form C (NFC)".to_owned(),
     };
     let fix = if fixed.is_empty() { "use visible characters".to_owned() } else { format!("use `{fixed}`") };
     Err(Rejection::new(ErrorCode::InvalidArgument, format!("{field}: `{}` {cause}; {fix}", escape(name))))
+}
+
+/// Describes the first character that is invisible or only looks like a space.
+pub(crate) fn hidden_character(text: &str) -> Option<String> {
+    text.chars().find_map(|character| match u32::from(character) {
+        code if is_invisible(character) => Some(format!("contains the invisible character U+{code:04X}")),
+        code if is_special_space(character) => Some(format!("contains U+{code:04X}, which looks like a space")),
+        _ => None,
+    })
 }
 
 /// Returns the rejection of a new name that looks like a stored one.

@@ -1,4 +1,5 @@
-//! The table of rights: every action of a peer, and what it takes. docs/reference/rights.md is generated from it.
+//! The table of rights: every action of a peer, and what it takes. The table in
+//! docs/reference/rights-and-quotas.md is generated from it.
 //!
 //! The member that serves a call checks it before it proposes or reads. Applying the log never does, so replicas agree
 //! whatever rules they know.

@@ -1,4 +1,4 @@
-//! Generates the tables of errors.md, limits.md and rights.md in docs/reference from the source.
+//! Generates the tables of errors.md, limits.md and rights-and-quotas.md in docs/reference from the source.
 //!
 //! A test fails if its page is stale. `UPDATE=1 cargo test -p coterie-core --test reference` rewrites the pages.
 #![allow(clippy::disallowed_methods, reason = "the core does no I/O, but this test reads and writes pages")]
@@ -192,7 +192,7 @@ fn the_table_of_rights_is_fresh() {
         let cells: Vec<_> = cells.map(|is_set| if is_set { "yes" } else { "no" }).collect();
         table += &format!("| {} | `{}` | {} |\n", action.phrase(), action.calls().join("`, `"), cells.join(" | "));
     }
-    assert_fresh("docs/reference/rights.md", &table);
+    assert_fresh("docs/reference/rights-and-quotas.md", &table);
 }
 
 #[test]

@@ -19,7 +19,6 @@ mod collector;
 mod defaults;
 mod error;
 mod file;
-mod invisible;
 mod keys;
 mod reader;
 mod resolved;
@@ -47,11 +46,17 @@ impl Config {
     /// Reads and validates a configuration file.
     ///
     /// # Errors
-    /// Every problem, with its line and key. A text that is not YAML has exactly one.
+    /// Every problem, with its line and key.
     pub fn from_yaml(text: &str, overrides: &Overrides) -> Result<Self, Error> {
         let text = text.trim_start_matches('\u{feff}');
-        Self::read(text, overrides)
-            .map_err(|error| invisible::explain(text, error, |shown| Self::read(shown, overrides).err()))
+        let hidden = warnings::hidden_characters(text);
+        match Self::read(text, overrides) {
+            Ok(mut config) => {
+                config.warnings.extend(hidden);
+                Ok(config)
+            }
+            Err(error) => Err(Error::new(hidden.chain(error.problems).collect())),
+        }
     }
 
     fn read(text: &str, overrides: &Overrides) -> Result<Self, Error> {

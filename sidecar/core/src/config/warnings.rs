@@ -2,18 +2,19 @@
 
 use super::builder::{Builder, Profile, Security};
 use super::error::Problem;
-use super::{invisible, keys};
+use super::keys;
+use crate::names;
 
 pub(super) fn collect(builder: &Builder) -> Vec<Problem> {
-    let texts = [
-        ("data-directory", &builder.data_directory),
-        ("api.socket", &builder.api_socket),
-        ("cluster.local-member.zone", &builder.local_zone),
-    ];
-    let texts = texts.into_iter().map(|(key, text)| (key.to_owned(), text));
-    let zones = builder.members.iter().map(|member| (format!("cluster.members.{}.zone", member.name), &member.zone));
-    let invisible = texts.chain(zones).filter_map(|(key, text)| invisible::find(&key, text.as_ref()?));
-    undeclared_member(builder).into_iter().chain(unused_partitions(builder)).chain(invisible).collect()
+    undeclared_member(builder).into_iter().chain(unused_partitions(builder)).collect()
+}
+
+/// Names each line with a character that editors hide and YAML takes for a letter. Text from web pages has them.
+pub(super) fn hidden_characters(text: &str) -> impl Iterator<Item = Problem> {
+    (1..).zip(text.lines()).filter_map(|(number, line)| {
+        let cause = names::hidden_character(line.split('#').next()?)?;
+        Some(Problem::invalid("", cause, "type the line again").at(number))
+    })
 }
 
 fn unused_partitions(builder: &Builder) -> Option<Problem> {

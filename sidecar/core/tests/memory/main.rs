@@ -117,7 +117,7 @@ fn any_mixture_of_commands_is_charged_what_it_allocates() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Describes a machine that exceeds the bounds of docs/reference/quota-accounting.md.
+/// Describes a machine that exceeds the bounds of docs/reference/rights-and-quotas.md.
 fn beyond_overshoot(machine: Machine) -> Option<String> {
     const RETAINED_BYTES_MAX: u64 = QUOTA_BYTES / 4;
     const DATA_BYTES_MAX: u64 = QUOTA_BYTES * PEAK_PER_QUOTA - RETAINED_BYTES_MAX;

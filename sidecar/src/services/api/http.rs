@@ -109,28 +109,13 @@ fn distance(pattern: &str, given: &[&str]) -> usize {
     let parts: Vec<&str> = pattern.split('/').filter(|part| !part.is_empty()).collect();
     let segment = |index: usize| match (parts.get(index), given.get(index)) {
         (Some(part), Some(_)) if part.starts_with('{') => 0,
-        (Some(part), Some(given)) => edit_distance(part, given),
+        // The cut bounds the work for a long unknown path.
+        (Some(part), Some(given)) => strsim::levenshtein(part, &given[..given.floor_char_boundary(64)]),
         (Some(part), None) => part.len(),
         (None, Some(given)) => given.len(),
         (None, None) => 0,
     };
     (0..parts.len().max(given.len())).map(segment).sum()
-}
-
-/// Returns the Levenshtein distance of the first 64 characters. The cut bounds the work for a long unknown path.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().take(64).collect(), b.chars().take(64).collect());
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, left) in a.iter().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, right) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(left != right);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

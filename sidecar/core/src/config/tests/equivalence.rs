@@ -204,7 +204,7 @@ proptest! {
         let read = file::read(&yaml).map_err(|error| TestCaseError::fail(format!("{error}\n{yaml}")))?;
         prop_assert_eq!(&read.problems, &[], "{}", yaml);
         prop_assert_eq!(&read.builder, &builder, "{}", yaml);
-        // `from_yaml` gives the same verdict, but rewords the problems that invisible characters cause.
+        // `from_yaml` gives the same verdict, and also names invisible characters.
         let from_file = Config::read(&yaml, &Overrides::default()).map_err(without_lines);
         prop_assert_eq!(from_file, builder.build().map_err(without_lines), "{}", yaml);
     }

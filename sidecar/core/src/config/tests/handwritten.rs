@@ -15,14 +15,23 @@ fn a_typing_mistake_is_rejected_with_its_key_and_its_fix() {
     for (line, problem) in [
         ("api: {port: \"3\"}", "api.port: has the string `3`; write it without quotes: 3"),
         ("security: {plaintext: 'true'}", "security.plaintext: has the string `true`; write it without quotes: true"),
-        ("timing:\u{a0}fast", "timing: has a no-break space (U+00A0); replace it with a plain space"),
-        ("\u{a0}\u{a0}name: shop", "name: has a no-break space (U+00A0); replace it with a plain space"),
-        ("timing: fast\u{200b}", "timing: has an invisible character (U+200B); remove it"),
-        ("\u{feff}timing: fast", "timing: has a byte order mark (U+FEFF); remove it"),
         ("timing: fasst # a\u{a0}comment", "timing: `fasst` is not known; did you mean `fast`?"),
         ("api: {socket: /run/}", "api.socket: ends with a slash; give the path of a file, not of a directory"),
     ] {
         invalid(&format!("{MEMBERS}{line}\n"), &[&format!("line 14: {problem}")]);
+    }
+}
+
+#[test]
+fn a_hidden_character_is_named_with_its_line() {
+    for (line, cause) in [
+        ("timing:\u{a0}fast", "U+00A0, which looks like a space"),
+        ("\u{a0}\u{a0}name: shop", "U+00A0, which looks like a space"),
+        ("timing: fast\u{200b}", "the invisible character U+200B"),
+        ("\u{feff}timing: fast", "the invisible character U+FEFF"),
+    ] {
+        let error = Config::from_yaml(&format!("{MEMBERS}{line}\n"), &Overrides::default()).expect_err(line);
+        assert!(error.to_string().contains(&format!("line 14: contains {cause}")), "{error}");
     }
 }
 
@@ -38,7 +47,7 @@ fn a_group_name_follows_the_rule_of_the_api() {
 fn an_undeclared_member_and_an_invisible_character_in_a_path_are_warned_of() {
     let warnings = |more: &str, member| accepted_with(&format!("{MEMBERS}{more}"), &as_member(member)).warnings;
     assert!(warnings("", "membr-2")[0].fix.starts_with("did you mean `member-2`?"));
-    assert_eq!(warnings("data-directory: /data\u{200b}", "member-2")[0].key, "data-directory");
+    assert_eq!(warnings("data-directory: /data\u{200b}", "member-2")[0].line, Some(14));
     assert_eq!(warnings("data-directory: /data/", "member-2"), []);
     assert_eq!(warnings("profiles: [client]", "client-1"), []);
 }

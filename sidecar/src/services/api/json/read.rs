@@ -58,12 +58,6 @@ pub fn field(json: &[u8], slot: Slot<'_>) -> Result<(), String> {
 }
 
 fn parse<'de, S: DeserializeSeed<'de>>(bytes: &'de [u8], reader: S) -> Result<S::Value, String> {
-    if bytes.starts_with(&[0xFF, 0xFE])
-        || bytes.starts_with(&[0xFE, 0xFF])
-        || bytes.iter().take(2).any(|byte| *byte == 0)
-    {
-        return Err("is UTF-16; send it as UTF-8".to_owned());
-    }
     let text = str::from_utf8(bytes)
         .map_err(|error| format!("is not UTF-8 at byte {}; send it as UTF-8", error.valid_up_to()))?;
     // Windows tools write a byte order mark, and RFC 8259 lets a parser ignore it.
@@ -87,10 +81,9 @@ fn explain_syntax(text: &str, error: &serde_json::Error) -> String {
     let found = line.get(error.column().saturating_sub(1)..).and_then(|rest| rest.chars().next());
     let fix = match found {
         _ if error.is_eof() => "close every string, `{` and `[`".to_owned(),
-        Some('\'' | '‘' | '’' | '“' | '”' | '„') => "use plain double quotes (\")".to_owned(),
         Some('/' | '#') => "remove the comment".to_owned(),
         Some(found) if !found.is_ascii_graphic() && !found.is_alphanumeric() => {
-            format!("remove the character U+{:04X} there", u32::from(found))
+            format!("replace or remove the character U+{:04X} there", u32::from(found))
         }
         _ if error.to_string().starts_with("trailing") => "remove that".to_owned(),
         _ => "write JSON such as {\"name\": \"text\", \"time_ms\": 5000, \"flag\": true}".to_owned(),
@@ -406,9 +399,9 @@ mod tests {
             (r#"{"ttl_ms":"5s"}"#, r#"ttl_ms: is "5s"; give milliseconds without a unit: 5000"#),
             (r#"{"metadata":{"port":80}}"#, r#"metadata.port: is 80; put it in quotes: "80""#),
             (r#"{"candidate":"true"}"#, r#"candidate: is "true"; give true or false, without quotes"#),
-            ("{\"zone\":\u{a0}\"a\"}", "line 1 column 9; remove the character U+00A0 there"),
-            ("{“zone”: 1}", "use plain double quotes (\")"),
-            ("{\0}\0", "is UTF-16; send it as UTF-8"),
+            ("{\"zone\":\u{a0}\"a\"}", "line 1 column 9; replace or remove the character U+00A0 there"),
+            ("{“zone”: 1}", "the character U+201C there"),
+            ("{\0}\0", "the character U+0000 there"),
         ] {
             assert!(error::<JoinRequest>(json).ends_with(ending), "{}", error::<JoinRequest>(json));
         }
