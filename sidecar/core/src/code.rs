@@ -242,8 +242,8 @@ codes! {
     DirectoryCopied = "directory_copied", 9, 409, Never;
     /// The caller is not allowed to do this. On the application API, the token is missing, the request has a [foreign
     /// `Host` or `Origin`](api.md#browsers), or the sidecar lacks the [right](../operations/tenants.md#grant-rights)
-    /// in the partition group. On the
-    /// peer port, the certificate has the wrong role: a client cannot vote, and only the operator may use the admin service.
+    /// in the partition group. On the peer port, the certificate has the wrong role: a client cannot vote, and only the
+    /// operator may use the admin service.
     /// A pod also gets this code after its namespace's [default partition group](../operations/tenants.md) was deleted.
     ///
     /// **What to do:** send the token, extend `api.allowed-hosts` or `api.allowed-origins`, change the partition group's

@@ -46,18 +46,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{
-    Command, Envelope, Event, EventKind, GroupEvent, GroupView, LeaveReason, Outcome, PrimitiveView, QueueStatus, Reply,
-};
 use crate::generation::{self, Moment};
-use crate::ids::{
-    EventId, GroupName, LockName, MapName, MemberName, PartitionGroupName, Primitive, PrimitiveKind, QueueId, Revision,
-    SessionId, Term,
-};
-use crate::limits::TIME_LOST_MS_MAX;
+use crate::ids::{GroupName, LockName, Revision, Term};
 use crate::registry::ClusterRegistry;
 use crate::version::{self, MACHINE_VERSION};
 
+mod apply;
 mod assignment;
 mod context;
 mod dedup;
@@ -67,6 +61,7 @@ mod footprint_estimate;
 mod group;
 pub mod group_leadership;
 mod growth;
+mod inspect;
 pub mod lock;
 mod map;
 mod ownership;
@@ -88,6 +83,7 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
+pub use apply::Applied;
 pub use footprint::Footprint;
 pub use footprint_estimate::Breakdown;
 pub use group::PendingRelease;
@@ -99,25 +95,15 @@ pub use schedules::ScheduleId;
 pub use sessions::SessionView;
 pub use shard_index::ShardStatus;
 
-use context::ApplyContext;
-use dedup::{Dedup, Verdict};
+use dedup::Dedup;
 use group::Group;
 use lock::Lock;
 use map::Maps;
 use queue::partition::Queues;
 use schedules::Schedules;
-use sessions::{Session, Sessions};
+use sessions::Sessions;
 use shard_index::ShardIndex;
 use term_history::TermHistories;
-
-/// The result of applying one command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applied {
-    /// The outcome for the caller.
-    pub outcome: Outcome,
-    /// The events for watchers, in order.
-    pub events: Vec<Event>,
-}
 
 /// What a partition stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -235,298 +221,6 @@ impl Machine {
         self.time_ms
     }
 
-    /// Applies one command at `revision`. `proposed_ms` is the leader's wall-clock timestamp.
-    ///
-    /// A retried request returns its stored outcome without events. A group view or the state of a lock request in that
-    /// outcome is current (see [`GroupView::revision`]). A request ID that was used for a different request is rejected
-    /// with `invalid_argument`.
-    ///
-    /// # Errors
-    /// The command raises the version beyond what this binary supports. Nothing has changed, and the replica must apply
-    /// no further commands.
-    ///
-    /// # Panics
-    /// If `revision` is not above the previous one. Applying a command twice would make replicas diverge.
-    pub fn apply(
-        &mut self,
-        revision: Revision,
-        proposed_ms: u64,
-        envelope: &Envelope,
-    ) -> Result<Applied, version::UnknownMachineVersion> {
-        self.apply_in(None, revision, proposed_ms, envelope)
-    }
-
-    /// Like [`Machine::apply`], for a partition of this partition group. It checks the tokens of its own groups and locks.
-    ///
-    /// # Errors
-    /// See [`Machine::apply`].
-    pub fn apply_in(
-        &mut self,
-        group: Option<&PartitionGroupName>,
-        revision: Revision,
-        proposed_ms: u64,
-        envelope: &Envelope,
-    ) -> Result<Applied, version::UnknownMachineVersion> {
-        self.check_supported(&envelope.command)?;
-        #[cfg(coterie_mutants)]
-        self.count();
-        assert!(revision > self.revision, "command {revision} comes after command {}", self.revision);
-        self.revision = revision;
-        if let Err(rejection) = version::require("the command", envelope.command.version(), self.version) {
-            // An older binary cannot decode the command and skips it, so nothing else may change here either.
-            return Ok(Applied { outcome: Err(rejection), events: Vec::new() });
-        }
-        if self.must_rewind_schedules(proposed_ms) {
-            self.schedules.rewind(proposed_ms, revision);
-        }
-        self.now_ms =
-            if self.version >= version::CORRECTED_CLOCKS { proposed_ms } else { self.now_ms.max(proposed_ms) };
-        let mut context = ApplyContext {
-            version: self.version,
-            revision,
-            term_floor: self.term_floor,
-            now_ms: self.now_ms,
-            proposed_ms,
-            time_ms: self.time_ms,
-            events: Vec::new(),
-        };
-        let outcome = match envelope.request {
-            None => self.execute(group, &mut context, &envelope.command),
-            Some(request) => {
-                let fingerprint = request_fingerprint::fingerprint(&envelope.command);
-                match self.dedup.admit(request, fingerprint, &context) {
-                    Verdict::Rejected(rejection) => Err(rejection),
-                    Verdict::Applied(outcome) => self.refresh(&envelope.command, outcome),
-                    Verdict::New => {
-                        let outcome = self.execute(group, &mut context, &envelope.command);
-                        if !needs_new_session(&envelope.command, &outcome) {
-                            self.dedup.store(request, fingerprint, &context, &outcome);
-                        }
-                        outcome
-                    }
-                }
-            }
-        };
-        let outcome = match outcome {
-            Ok(Reply::Refused(refusal)) => Err(refusal.into()),
-            other => other,
-        };
-
-        debug_assert!(outcome.is_ok() || context.has_only_expiries(), "a rejected command changes nothing itself");
-        self.index_releases(&context.events);
-        self.record_terms(&context, term_history::cause_of(&envelope.command));
-        Ok(Applied { outcome, events: context.events })
-    }
-
-    /// Consumes the revision of a command that cannot be decoded, so that the next command has the same revision on all
-    /// replicas.
-    pub fn skip(&mut self) -> Revision {
-        self.skip_revisions(1)
-    }
-
-    /// Skips revisions that an asynchronous primary may have issued before it failed.
-    pub fn skip_revisions(&mut self, revisions: u64) -> Revision {
-        self.revision = Revision(self.revision.0 + revisions);
-        self.revision
-    }
-
-    /// Updates the index of pending releases. Each starts and ends with an event.
-    fn index_releases(&mut self, events: &[Event]) {
-        for Event { id: _, primitive, kind } in events {
-            let EventKind::Group(event) = kind else { continue };
-            let group = || GroupName::from(&*primitive.name);
-            match event {
-                GroupEvent::Releasing { .. } => {
-                    let release = self.groups.get(&group()).and_then(|group| group.pending_release());
-                    self.releasing.extend(release.map(|release| (group(), release)));
-                }
-                GroupEvent::Vacated { .. } | GroupEvent::Deleted if !self.releasing.is_empty() => {
-                    self.releasing.remove(&group());
-                }
-                GroupEvent::Vacated { .. }
-                | GroupEvent::Deleted
-                | GroupEvent::Joined(_)
-                | GroupEvent::Left { .. }
-                | GroupEvent::Updated(_)
-                | GroupEvent::Term(_)
-                | GroupEvent::Elected { .. }
-                | GroupEvent::Promoted { .. }
-                | GroupEvent::Config { .. } => {}
-            }
-        }
-    }
-
-    fn execute(
-        &mut self,
-        group: Option<&PartitionGroupName>,
-        context: &mut ApplyContext,
-        command: &Command,
-    ) -> Outcome {
-        match command {
-            Command::OpenSession { member, incarnation, ttl_ms } => {
-                self.open_session(context, member, *incarnation, *ttl_ms)
-            }
-            Command::OpenSubsession { parent, key } => self.open_subsession(context, *parent, *key),
-            Command::CloseSession(session) => {
-                self.end_sessions(context, &[*session], &LeaveReason::SessionClosed);
-                Ok(Reply::Done)
-            }
-            Command::ExpireSessions(sessions) => {
-                self.end_sessions(context, sessions, &LeaveReason::SessionExpired);
-                Ok(Reply::Done)
-            }
-            Command::Group { name, op } => self.change_group(context, name, op),
-            Command::Registry(op) => self.change_registry(context, op),
-            Command::Map { name, op } => self.change_map(context, name, op, None),
-            Command::FencedMap { name, fence, op } => match self.check_token_is_issued(group, name, fence) {
-                Some(refusal) => Ok(Reply::Refused(refusal)),
-                None => self.change_fenced_map(context, name, fence, op),
-            },
-            Command::Lock { name, op } => self.change_lock(context, name, op),
-            Command::RaiseVersion(to) => self.raise_version(*to),
-            Command::Queue { id, op } => self.change_queue(context, id, op),
-            Command::RaiseTerms(generation) => self.raise_terms(*generation),
-            Command::Succeed { known, generation } => self.succeed(*known, *generation),
-            Command::Recover(recovery) => self.recover(context, *recovery),
-            Command::ExpireResults => {
-                self.dedup.expire(context);
-                Ok(Reply::Done)
-            }
-            Command::Trim(trim) => self.trim(context, trim),
-            Command::ForgetOutcomes { clients } => Ok(self.dedup.forget(*clients)),
-            Command::ExpireEntries => {
-                self.maps.expire(context);
-                Ok(Reply::Done)
-            }
-            Command::Schedule { queue, name, op } => self.change_schedule(context, (queue.clone(), name.clone()), op),
-        }
-    }
-
-    /// Returns the current view of a primitive; `None` if its group does not exist. Empty maps and free locks always
-    /// have a view.
-    pub fn view(&self, primitive: &Primitive) -> Option<PrimitiveView> {
-        let name = &*primitive.name;
-        match primitive.kind {
-            PrimitiveKind::Group => self.group(&name.into()).map(PrimitiveView::Group),
-            PrimitiveKind::Map => Some(PrimitiveView::Map(self.maps.view(&name.into(), self.revision))),
-            PrimitiveKind::Lock => Some(PrimitiveView::Lock(self.lock_view(&name.into()))),
-            PrimitiveKind::Queue => {
-                let id = QueueId::parse(name).filter(|id| self.groups.contains_key(&id.group))?;
-                Some(PrimitiveView::Queue(self.queues.view(&id, self.revision)))
-            }
-        }
-    }
-
-    /// Returns the ID of a primitive's last event, if it is known.
-    pub fn last_event(&self, primitive: &Primitive) -> Option<EventId> {
-        let name = &*primitive.name;
-        match primitive.kind {
-            PrimitiveKind::Group => self.groups.get(&GroupName::from(name)).map(|group| group.last_event),
-            PrimitiveKind::Map => self.maps.last_event(&MapName::from(name)),
-            PrimitiveKind::Lock => None,
-            PrimitiveKind::Queue => self.queues.last_event(&QueueId::parse(name)?),
-        }
-    }
-
-    /// Returns the task queues with a timer that is due at `time_ms`, for [`crate::command::QueueOp::AdvanceTime`].
-    ///
-    /// Once a minute it returns all queues with any timer, so that the log records the partition time in case all
-    /// members restart.
-    pub fn queues_due(&self, time_ms: u64) -> impl Iterator<Item = &QueueId> {
-        let is_time_lost = time_ms >= self.time_ms.saturating_add(TIME_LOST_MS_MAX);
-        self.queues.due(if is_time_lost { u64::MAX } else { time_ms })
-    }
-
-    /// Returns whether the leader should propose [`Command::ExpireResults`] at this partition time and this Unix time.
-    pub fn are_results_due(&self, time_ms: u64, wall_ms: u64) -> bool {
-        self.version >= version::RESULT_EXPIRY && self.dedup.is_due(dedup::aging_ms(self.version, time_ms, wall_ms))
-    }
-
-    /// Iterates over the status of all task queues.
-    pub fn queue_statuses(&self) -> impl Iterator<Item = (&QueueId, QueueStatus)> {
-        self.queues.statuses()
-    }
-
-    /// Returns the current view of a group, if it exists.
-    pub fn group(&self, name: &GroupName) -> Option<GroupView> {
-        self.groups.get(name).map(|group| group.view(self.revision))
-    }
-
-    /// Returns the live sessions, ordered by ID.
-    pub fn sessions(&self) -> Vec<SessionView> {
-        self.sessions.live().keys().filter_map(|id| self.session(*id)).collect()
-    }
-
-    /// Returns one live session.
-    pub fn session(&self, id: SessionId) -> Option<SessionView> {
-        let Session { member, incarnation, ttl_ms } = self.sessions.live().get(&id)?.clone();
-        Some(SessionView { id, member, incarnation, ttl_ms })
-    }
-
-    /// Iterates, in opening order, over the live sessions after this one and their timeouts. The cost is linear in the
-    /// result.
-    pub fn session_timeouts(&self, after: SessionId) -> impl Iterator<Item = (SessionId, u64)> {
-        let later = self.sessions.live().iter_from(&after).skip_while(move |(id, _)| **id == after);
-        later.map(|(id, session)| (*id, session.ttl_ms))
-    }
-
-    /// Returns the timeout of a session, if it is live and belongs to this run of this sidecar.
-    pub fn session_held_by(&self, id: SessionId, member: &MemberName, incarnation: u64) -> Option<u64> {
-        let session = self.sessions.live().get(&id)?;
-        (session.member == *member && session.incarnation == incarnation).then_some(session.ttl_ms)
-    }
-
-    /// Returns the member IDs and lock tokens of a session.
-    pub fn claim_ids(&self, session: SessionId) -> Vec<u64> {
-        self.sessions.claim_ids(session).collect()
-    }
-
-    /// Iterates over the groups, locks and queues in which a session has a member, a request or a consumer.
-    pub fn claimed_primitives(&self, session: SessionId) -> impl Iterator<Item = Primitive> {
-        self.sessions.claimed_primitives(session)
-    }
-
-    /// Returns whether the sidecar of a session has started again, and opened a later one.
-    pub fn is_session_superseded(&self, id: SessionId) -> bool {
-        self.sessions.live().get(&id).is_some_and(|session| self.sessions.of_member(&session.member).next() != Some(id))
-    }
-
-    /// Returns the number of live sessions.
-    pub fn session_count(&self) -> usize {
-        self.sessions.live().len()
-    }
-
-    /// Returns whether a session is live.
-    pub fn has_session(&self, id: SessionId) -> bool {
-        self.sessions.live().contains_key(&id)
-    }
-
-    /// Iterates over the pending releases of a session's group leaders. The cost is linear in all pending releases.
-    pub fn releases_of(&self, session: SessionId) -> impl Iterator<Item = &PendingRelease> {
-        self.releasing.values().filter(move |release| release.session == session)
-    }
-
-    /// Iterates over the pending releases, ordered by group name. The cost is linear in the result.
-    pub fn pending_releases(&self) -> impl Iterator<Item = &PendingRelease> {
-        self.releasing.values()
-    }
-
-    /// Returns the registry, which is empty outside the management group.
-    pub fn registry(&self) -> &ClusterRegistry {
-        &self.registry
-    }
-
-    /// Returns the revision of the last applied command; 0 before the first.
-    pub fn revision(&self) -> Revision {
-        self.revision
-    }
-
-    /// Returns the logical time: the timestamp of the last command, in Unix milliseconds; 0 before the first. Below
-    /// [`version::CORRECTED_CLOCKS`] it is the largest timestamp so far.
-    pub fn logical_ms(&self) -> u64 {
-        self.now_ms
-    }
-
     fn check_holds_primitives(&self) -> Result<(), Rejection> {
         match self.role {
             Role::Primitives => Ok(()),
@@ -547,13 +241,6 @@ impl Machine {
             )),
         }
     }
-}
-
-/// Returns whether a write to a map has met a session that has ended. Its sidecar then sends it again with a new session
-/// and the same request ID, so that it is applied once however many sessions and sidecars it takes.
-fn needs_new_session(command: &Command, outcome: &Outcome) -> bool {
-    outcome.as_ref().is_err_and(|rejection| rejection.code == ErrorCode::SessionUnknown)
-        && matches!(command, Command::Map { .. } | Command::FencedMap { .. })
 }
 
 /// Returns the machine version of an empty partition. Every member that meets a dated generation supports it.
