@@ -199,7 +199,7 @@ reasons! {
         "[Move the namespace back](../operations/tenants.md#move-a-namespace-back) to the Cluster's default.";
     LeaderPartitionGroupWrong => "An entry of `spec.leaders` names a partition group that does not exist or serves no pod, or names none although tenants have different defaults.",
         "Set its `partitionGroup` to the one that the application uses.";
-    QuotaFillingUp => "The group uses 80% of a [quota](../operations/quotas.md), or more.",
+    QuotaFillingUp => "The group uses 80% of a [quota](../operations/tenants.md#set-quotas), or more.",
         "Delete data or stop pods, or raise `spec.quota`.";
     QuotasExceedCapacity => "The quotas together allow more memory or names than the Cluster has.",
         "Lower them, or raise `spec.sidecar.resources.limits.memory`.";

@@ -1,6 +1,7 @@
 //! Runs the commands of a page of the manual.
 //!
-//! Scenarios run a page's `sh` blocks as they are written, found by the heading above them.
+//! Scenarios run a page's `sh` blocks as they are written, found by the heading above them. A block that another
+//! test runs is marked `console` or `bash`.
 
 use std::process::Command;
 
@@ -71,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 19] = [
+    const PAGES: [&str; 18] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
         "docs/operations/capacity.md",
@@ -82,7 +83,6 @@ mod tests {
         "docs/operations/losses.md",
         "docs/operations/monitoring.md",
         "docs/operations/production.md",
-        "docs/operations/quotas.md",
         "docs/operations/scaling.md",
         "docs/operations/security.md",
         "docs/operations/tenants.md",

@@ -72,8 +72,9 @@ fn the_plugin_shows_a_team_its_status_and_leaders_through_a_pod_that_has_rights(
         terminal.exits(0, "install script kubectl && coterie group secret --create --partition-group production").await;
         let kubectl = async |status, line: &str| terminal.exits(status, &format!("PATH=$PWD:$PATH; {line}")).await;
 
-        let page = include_str!("../../../../docs/guides/self-service.md");
-        let commands: Vec<_> = page.lines().filter(|line| line.starts_with("kubectl ")).collect();
+        let page = include_str!("../../../../docs/operations/tenants.md");
+        let (_, section) = page.split_once("### See the status and the leaders").expect("the page has the section");
+        let commands: Vec<_> = section.lines().filter(|line| line.starts_with("kubectl ")).collect();
         let [show_status, show_leaders] = commands[..] else { panic!("the page has other commands: {commands:?}") };
         let status = kubectl(0, show_status).await;
         let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
