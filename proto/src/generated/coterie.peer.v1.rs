@@ -35,7 +35,7 @@ pub struct TakePermitsRequest {
     pub wait_ms: u64,
     /// As in `Frames`.
     #[prost(uint64, tag = "10")]
-    pub side: u64,
+    pub fork_id: u64,
     /// As in `ProposeRequest`.
     #[prost(uint64, optional, tag = "11")]
     pub generation: ::core::option::Option<u64>,
@@ -150,7 +150,7 @@ pub struct Identity {
     pub leaves: bool,
     /// For an in-memory management group, the fork whose state the sender has.
     #[prost(message, optional, tag = "16")]
-    pub side: ::core::option::Option<Side>,
+    pub fork: ::core::option::Option<Fork>,
     /// For an in-memory management group, the last generation that the sender remembers. The next one is higher.
     #[prost(uint64, tag = "17")]
     pub generation: u64,
@@ -205,13 +205,13 @@ pub struct RoundTrip {
 }
 /// A fork of an in-memory management group: the leader whose state a member has.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Side {
+pub struct Fork {
     /// Generated when the cluster was founded.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
     /// The leader epoch.
     #[prost(message, optional, tag = "2")]
-    pub reign: ::core::option::Option<Reign>,
+    pub leader_epoch: ::core::option::Option<LeaderEpoch>,
     /// Whether the sender is the leader of that epoch.
     #[prost(bool, tag = "3")]
     pub leads: bool,
@@ -227,7 +227,7 @@ pub struct Side {
 }
 /// A leader epoch of an in-memory management group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Reign {
+pub struct LeaderEpoch {
     /// A random ID, generated when the epoch began.
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -315,15 +315,14 @@ pub struct Formation {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(string, tag = "2")]
     pub proposer: ::prost::alloc::string::String,
-    /// The voters.
     #[prost(message, repeated, tag = "3")]
-    pub seats: ::prost::alloc::vec::Vec<Seat>,
+    pub voters: ::prost::alloc::vec::Vec<Voter>,
     #[prost(string, tag = "4")]
     pub cluster: ::prost::alloc::string::String,
 }
 /// A voter of the management group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Seat {
+pub struct Voter {
     #[prost(string, tag = "1")]
     pub member: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -370,7 +369,7 @@ pub struct Frames {
     /// For an in-memory management group, the ID of the sender's leader epoch. For one on disks, a sender without a data
     /// directory gives the XOR of the cluster ID's halves. No frames pass between different values, unless one is 0.
     #[prost(uint64, tag = "3")]
-    pub side: u64,
+    pub fork_id: u64,
 }
 /// The start of a link or a snapshot transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -387,7 +386,7 @@ pub struct Opening {
     pub newest: u32,
     /// For a snapshot, as in `Frames`.
     #[prost(uint64, tag = "5")]
-    pub side: u64,
+    pub fork_id: u64,
     /// Rises with each new route of the same run, and with each connection of its link.
     #[prost(uint64, tag = "6")]
     pub route: u64,
@@ -422,14 +421,14 @@ pub mod frame {
         KeepAlive(super::KeepAliveRequest),
         /// Opens an append stream.
         #[prost(message, tag = "6")]
-        LaneOpened(super::LaneOpened),
+        AppendStreamOpened(super::AppendStreamOpened),
         /// The next message of an append stream. Each gets a `raft_answer`, in order.
         #[prost(bytes, tag = "7")]
-        Lane(::prost::bytes::Bytes),
+        Append(::prost::bytes::Bytes),
         /// Closes an append stream, from either side. The caller of a `message` also sends it when it stops waiting for the
         /// reply.
         #[prost(message, tag = "8")]
-        LaneClosed(super::LaneClosed),
+        AppendStreamClosed(super::AppendStreamClosed),
         #[prost(message, tag = "9")]
         Message(super::Message),
         /// Only as the first frame of `Reach`.
@@ -470,7 +469,7 @@ pub struct RaftAnswer {
 }
 /// The start of an append stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LaneOpened {
+pub struct AppendStreamOpened {
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<Partition>,
     /// The node ID that the receiver must have.
@@ -479,7 +478,7 @@ pub struct LaneOpened {
 }
 /// The end of an append stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LaneClosed {
+pub struct AppendStreamClosed {
     #[prost(string, tag = "1")]
     pub error: ::prost::alloc::string::String,
 }
@@ -755,7 +754,7 @@ pub struct WatchRequest {
     pub generation: ::core::option::Option<u64>,
     /// As in `Frames`.
     #[prost(uint64, tag = "5")]
-    pub side: u64,
+    pub fork_id: u64,
     /// If set, the tasks that are delivered to consumers on other sidecars may be left out.
     #[prost(string, tag = "6")]
     pub watcher: ::prost::alloc::string::String,
@@ -798,11 +797,11 @@ pub struct WatchFrame {
 }
 /// The request of `Peer.Directory`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DirectoryRequest {
+pub struct RegistryRequest {
     /// The newest machine version that the caller supports. 0: 7 or lower.
     #[prost(uint32, tag = "1")]
     pub machine_version: u32,
-    /// If set, `directory` may be left empty unless its revision is higher.
+    /// If set, `registry` may be left empty unless its revision is higher.
     #[prost(uint64, tag = "2")]
     pub known_revision: u64,
 }
@@ -821,7 +820,7 @@ pub struct SubscribeRequest {
 pub struct Topology {
     /// Its registry has no other client sidecar, and no ordinary primitive.
     #[prost(message, optional, tag = "1")]
-    pub view: ::core::option::Option<DirectoryResponse>,
+    pub view: ::core::option::Option<RegistryResponse>,
     /// The members that the sender reaches, and the sender.
     #[prost(string, repeated, tag = "2")]
     pub reachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -934,10 +933,10 @@ pub struct QuotaUsage {
 }
 /// A member's cluster view.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DirectoryResponse {
-    /// The encoded registry.
+pub struct RegistryResponse {
+    /// Encoded.
     #[prost(bytes = "bytes", tag = "1")]
-    pub directory: ::prost::bytes::Bytes,
+    pub registry: ::prost::bytes::Bytes,
     /// The known leaders of partitions.
     #[prost(message, repeated, tag = "2")]
     pub leading: ::prost::alloc::vec::Vec<Leading>,
@@ -950,14 +949,14 @@ pub struct DirectoryResponse {
     pub machine_version: u32,
     /// For an in-memory management group, the leader epoch.
     #[prost(message, optional, tag = "6")]
-    pub reign: ::core::option::Option<Reign>,
+    pub leader_epoch: ::core::option::Option<LeaderEpoch>,
     #[prost(string, optional, tag = "7")]
     pub default_partition_group: ::core::option::Option<::prost::alloc::string::String>,
-    /// If set, `directory` holds only the changes since this revision. It is the `known_revision` of a caller with machine
+    /// If set, `registry` holds only the changes since this revision. It is the `known_revision` of a caller with machine
     /// version 8 or higher.
     #[prost(uint64, tag = "8")]
     pub changes_since: u64,
-    /// The encoded rules, quotas, held defaults and identities of clients that belong to `directory`. Empty: there are none.
+    /// The encoded rules, quotas, held defaults and identities of clients that belong to `registry`. Empty: there are none.
     #[prost(bytes = "bytes", tag = "9")]
     pub tenants: ::prost::bytes::Bytes,
     /// How much longer a member may follow the rules of this revision without news.
@@ -1257,12 +1256,12 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("coterie.peer.v1.Peer", "Watch"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Returns the receiver's cluster view: members, partition groups and leaders.
+        /// Returns the receiver's cluster view: members, partition groups and leaders. The method's name is on the wire.
         pub async fn directory(
             &mut self,
-            request: impl tonic::IntoRequest<super::DirectoryRequest>,
+            request: impl tonic::IntoRequest<super::RegistryRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::DirectoryResponse>,
+            tonic::Response<super::RegistryResponse>,
             tonic::Status,
         > {
             self.inner

@@ -40,7 +40,7 @@ mod terms;
 mod transaction;
 
 pub use added_fields::{AddedField, AddedFields, FieldSet};
-pub use codec::{Error, Malformed, WIRE_VERSION, decode, encode};
+pub use codec::{CODEC_VERSION, Error, Malformed, decode, encode};
 pub use entries::{Condition, Entries, Entry};
 pub use event::{Event, EventKind, PrimitiveView};
 pub(crate) use fence::attempt_of;

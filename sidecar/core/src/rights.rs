@@ -98,7 +98,7 @@ actions! {
     SettleForeignTask = "settle or extend the task of another sidecar", ADMINISTER, ROUTINE, [Propose];
     ActForSidecar = "act for another sidecar", Right::Member, ROUTINE, [Propose, KeepAlive];
     Maintain = "decide for the cluster", Right::Member, ROUTINE, [Propose];
-    Replicate = "replicate", Right::Member, ROUTINE, [Raft, LaneOpened, Snapshot, ProposeFormation, DescribeReplica];
+    Replicate = "replicate", Right::Member, ROUTINE, [Raft, AppendStreamOpened, Snapshot, ProposeFormation, DescribeReplica];
     BackUp = "read the status or take a backup", Right::Backup, ROUTINE, [Admin, Backups];
     Operate = "administer the cluster", Right::Operator, ROUTINE, [Admin, Backups];
     DiscardData = "delete, recover or restore partition groups", Right::Operator, DESTRUCTIVE, [Admin, Backups];

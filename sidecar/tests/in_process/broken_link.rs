@@ -208,7 +208,7 @@ async fn a_write_that_arrives_late_on_a_replaced_route_is_not_applied() {
     for (dialled, route, is_applied) in [(5, 1, true), (5, 2, true), (5, 1, false), (6, 3, true), (5, 2, true)] {
         let opening = peer::Opening { version: 1, newest: u32::MAX, from_run: 7, route, dialled, ..Default::default() };
         let frames = vec![peer::Frame { id: 1, body: Some(Body::Propose(write.clone())) }];
-        let requests = tokio_stream::once(peer::Frames { opening: Some(opening), frames, side: 0 });
+        let requests = tokio_stream::once(peer::Frames { opening: Some(opening), frames, fork_id: 0 });
         let mut responses = connection.link(requests.chain(tokio_stream::pending())).await.unwrap().into_inner();
 
         let response = responses.message().await.unwrap().unwrap().frames.remove(0).body;

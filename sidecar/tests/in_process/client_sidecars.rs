@@ -142,7 +142,7 @@ async fn a_client_sidecar_is_sent_its_own_record_and_neither_names_nor_other_cli
         let revision =
             change_registry(&member.node, RegistryOp::SetZone { member: "pod".into(), zone: "z".into() }).await;
         let second = topologies.message().await.unwrap().unwrap().view.unwrap();
-        assert_eq!((second.revision, second.directory.len()), (revision, first.directory.len() + "z".len()));
+        assert_eq!((second.revision, second.registry.len()), (revision, first.registry.len() + "z".len()));
 
         let mut info = ClusterInfoClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap();
         let members = info.status(v1::StatusRequest {}).await.unwrap().into_inner().members;
@@ -172,7 +172,7 @@ async fn a_peer_that_polls_is_sent_only_the_changes_unless_it_is_of_an_earlier_r
         view.wait_for(|view| view.registry.clients.len() == 2).await;
         let mut peer = client.context().peers().client(&"one".into()).unwrap();
         let mut poll = async |machine_version, known_revision| {
-            peer.directory(peer::DirectoryRequest { machine_version, known_revision }).await.unwrap().into_inner()
+            peer.directory(peer::RegistryRequest { machine_version, known_revision }).await.unwrap().into_inner()
         };
         let first = poll(version::REGISTRY_CHANGES, 0).await;
 
@@ -181,7 +181,7 @@ async fn a_peer_that_polls_is_sent_only_the_changes_unless_it_is_of_an_earlier_r
         view.wait_for(|view| view.revision.0 >= revision).await;
         let (changes, whole) = (poll(version::REGISTRY_CHANGES, first.revision).await, poll(0, first.revision).await);
         assert_eq!((changes.changes_since, whole.changes_since), (first.revision, 0));
-        let [changes, whole] = [changes, whole].map(|it| String::from_utf8_lossy(&it.directory).into_owned());
+        let [changes, whole] = [changes, whole].map(|it| String::from_utf8_lossy(&it.registry).into_owned());
         assert!(changes.contains("moved") && !changes.contains("bystander") && whole.contains("bystander"));
     };
     tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();

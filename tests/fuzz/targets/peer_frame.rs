@@ -43,9 +43,10 @@ fn round_trip<M: Message + Default + PartialEq + Debug>(bytes: &[u8]) -> Option<
 
 fn frame(peer::Frame { id: _, body }: peer::Frame) {
     let partition = match body {
-        Some(Body::Raft(peer::Raft { partition, .. }) | Body::LaneOpened(peer::LaneOpened { partition, .. })) => {
-            partition
-        }
+        Some(
+            Body::Raft(peer::Raft { partition, .. })
+            | Body::AppendStreamOpened(peer::AppendStreamOpened { partition, .. }),
+        ) => partition,
         _ => None,
     };
     if let Ok(id) = from_wire(partition) {
@@ -96,7 +97,7 @@ fn seed(which: u8, message: &impl Message) -> Vec<u8> {
 fn seeds() -> Vec<Vec<u8>> {
     let partition = || Some(peer::Partition { group: "data".to_owned(), index: 2 });
     let opening =
-        || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, side: 0, route: 0, dialled: 0 });
+        || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, fork_id: 0, route: 0, dialled: 0 });
     let payload = || bytes::Bytes::from_static(b"payload");
     let session = peer::SessionRef { partition: partition(), session: 3, heard: Vec::new() };
     let propose = peer::ProposeRequest {
@@ -120,9 +121,9 @@ fn seeds() -> Vec<Vec<u8>> {
         Body::Propose(propose),
         Body::Query(query),
         Body::KeepAlive(peer::KeepAliveRequest { member: "a".to_owned(), incarnation: 1, sessions: vec![session] }),
-        Body::LaneOpened(peer::LaneOpened { partition: partition(), to_node: 7 }),
-        Body::Lane(payload()),
-        Body::LaneClosed(peer::LaneClosed { error: "why".to_owned() }),
+        Body::AppendStreamOpened(peer::AppendStreamOpened { partition: partition(), to_node: 7 }),
+        Body::Append(payload()),
+        Body::AppendStreamClosed(peer::AppendStreamClosed { error: "why".to_owned() }),
         Body::RaftAnswer(peer::RaftAnswer { payload: payload(), error: String::new() }),
     ];
     let frames = (1..).zip(bodies).map(|(id, body)| peer::Frame { id, body: Some(body) }).collect();
@@ -138,9 +139,9 @@ fn seeds() -> Vec<Vec<u8>> {
         timing: "normal".to_owned(),
         ..peer::Identity::default()
     };
-    let seats = vec![peer::Seat { member: "a".to_owned(), node_id: 1, address: "localhost:5001".to_owned() }];
+    let voters = vec![peer::Voter { member: "a".to_owned(), node_id: 1, address: "localhost:5001".to_owned() }];
     let formation =
-        peer::Formation { cluster_id: vec![7; 16].into(), proposer: "a".to_owned(), seats, cluster: "c".to_owned() };
+        peer::Formation { cluster_id: vec![7; 16].into(), proposer: "a".to_owned(), voters, cluster: "c".to_owned() };
     let snapshot = peer::SnapshotMessage { opening: opening(), partition: partition(), to_node: 7, payload: payload() };
     let watch = peer::WatchRequest { partition: partition(), key: "map/m".to_owned(), ..peer::WatchRequest::default() };
     let put = v1::PutRequest { map: "m".to_owned(), key: "k".to_owned(), ..v1::PutRequest::default() };
@@ -153,7 +154,7 @@ fn seeds() -> Vec<Vec<u8>> {
     };
     let partition_group = admin::PartitionGroupSpec { name: "data".to_owned(), ..admin::PartitionGroupSpec::default() };
     vec![
-        seed(0, &peer::Frames { opening: opening(), frames, side: 0 }),
+        seed(0, &peer::Frames { opening: opening(), frames, fork_id: 0 }),
         seed(
             1,
             &peer::HelloRequest { wire_version: 4, newest_wire_version: 5, from: Some(from), ..Default::default() },

@@ -45,9 +45,9 @@ pub mod peer_server {
         /// first frame names the caller.
         async fn directory(
             &self,
-            request: tonic::Request<crate::peer::DirectoryRequest>,
+            request: tonic::Request<crate::peer::RegistryRequest>,
         ) -> std::result::Result<
-            tonic::Response<crate::peer::DirectoryResponse>,
+            tonic::Response<crate::peer::RegistryResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Subscribe method.
@@ -70,7 +70,7 @@ pub mod peer_server {
             tonic::Response<crate::peer::ListClientsResponse>,
             tonic::Status,
         >;
-        /// Returns the receiver's cluster view: members, partition groups and leaders.
+        /// Returns the receiver's cluster view: members, partition groups and leaders. The method's name is on the wire.
         async fn list_replicas(
             &self,
             request: tonic::Request<crate::peer::ListReplicasRequest>,
@@ -339,16 +339,16 @@ pub mod peer_server {
                     struct DirectorySvc<T: Peer>(pub Arc<T>);
                     impl<
                         T: Peer,
-                    > tonic::server::UnaryService<crate::peer::DirectoryRequest>
+                    > tonic::server::UnaryService<crate::peer::RegistryRequest>
                     for DirectorySvc<T> {
-                        type Response = crate::peer::DirectoryResponse;
+                        type Response = crate::peer::RegistryResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<crate::peer::DirectoryRequest>,
+                            request: tonic::Request<crate::peer::RegistryRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

@@ -200,7 +200,7 @@ impl RateLimiters {
             waited_ms,
             wait_ms: *wait_ms,
             fence: command::encode(&options.fence).into(),
-            side: self.0.peers.fork().wire_id(),
+            fork_id: self.0.peers.fork().wire_id(),
             generation,
         };
         let _listening = self.0.peers.listen_to(member);

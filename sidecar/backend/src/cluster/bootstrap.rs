@@ -77,11 +77,11 @@ async fn propose(context: &ClusterContext, store: &Storage, founders: Vec<Voter>
     let formation = Formation { cluster_id, voters: founders };
     record_formation(store, formation.clone())?;
     let own = context.name();
-    let to_wire = |Voter { member, node_id, address }| peer::Seat { member, node_id, address };
+    let to_wire = |Voter { member, node_id, address }| peer::Voter { member, node_id, address };
     let proposal = peer::Formation {
         cluster_id: cluster_id.to_be_bytes().to_vec().into(),
         proposer: own.0.clone(),
-        seats: formation.voters.iter().cloned().map(to_wire).collect(),
+        voters: formation.voters.iter().cloned().map(to_wire).collect(),
         cluster: context.config().cluster.clone(),
     };
     for voter in formation.voters.iter().filter(|voter| voter.member != own.0) {

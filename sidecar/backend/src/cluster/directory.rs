@@ -15,15 +15,15 @@ use crate::transport::client::to_wire;
 pub(crate) fn serve(
     context: &ClusterContext,
     viewer: &Viewer,
-    request: peer::DirectoryRequest,
-) -> Result<peer::DirectoryResponse, Status> {
+    request: peer::RegistryRequest,
+) -> Result<peer::RegistryResponse, Status> {
     let rules_valid_ms = tenancy::remaining_ms(context);
     let view = tenancy::view_for(context, viewer)?;
     if view.is_partial {
         return Err(Status::unavailable("a client sidecar has only a part of the registry"));
     }
 
-    let mut response = peer::DirectoryResponse { rules_valid_ms, ..without_registry(context, &view) };
+    let mut response = peer::RegistryResponse { rules_valid_ms, ..without_registry(context, &view) };
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {
@@ -48,11 +48,11 @@ pub(super) fn shown_to(viewer: &Viewer, registry: &ClusterRegistry) -> ClusterRe
 
 /// Puts a registry into a response: the changes since `base`, or all of it.
 pub(super) fn set_registry(
-    response: &mut peer::DirectoryResponse,
+    response: &mut peer::RegistryResponse,
     base: Option<&RegistryView>,
     registry: &ClusterRegistry,
 ) {
-    (response.directory, response.changes_since) = match base {
+    (response.registry, response.changes_since) = match base {
         Some(base) => (registry_changes::encode(&base.registry, registry).into(), base.revision.0),
         None => (encode(registry), 0),
     };
@@ -71,15 +71,15 @@ pub(super) fn encode(registry: &ClusterRegistry) -> bytes::Bytes {
     command::encode(&registry.with_clients_as_members()).into()
 }
 
-pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) -> peer::DirectoryResponse {
+pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) -> peer::RegistryResponse {
     let leading = context.cluster_view().leaders().into_iter().map(|(partition, leading)| peer::Leading {
         generation: view.generation(&partition).unwrap_or_default(),
         partition: Some(to_wire(&partition)),
         leader: leading.member.0,
         term: leading.term,
     });
-    peer::DirectoryResponse {
-        directory: bytes::Bytes::new(),
+    peer::RegistryResponse {
+        registry: bytes::Bytes::new(),
         changes_since: 0,
         tenants: bytes::Bytes::new(),
         admission: bytes::Bytes::new(),
@@ -89,7 +89,7 @@ pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) ->
         cluster_id: view.cluster_id.to_be_bytes().to_vec().into(),
         revision: view.revision.0,
         machine_version: view.machine_version,
-        reign: view.leader_epoch.map(memory_management::epoch_to_wire),
+        leader_epoch: view.leader_epoch.map(memory_management::epoch_to_wire),
         default_partition_group: view.registry.default_group.clone().map(|name| name.0),
     }
 }

@@ -111,7 +111,7 @@ async fn fetch(
 ) -> Result<u64, String> {
     let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
     let asked_ms = context.env().clock.monotonic_ms();
-    let call = client.directory(peer::DirectoryRequest { machine_version: context.versions().machine, known_revision });
+    let call = client.directory(peer::RegistryRequest { machine_version: context.versions().machine, known_revision });
     let answer =
         context.peers().unless_silent(member, call).await.map_err(|status| status.message().to_owned())?.into_inner();
 
@@ -148,7 +148,7 @@ pub(super) fn record_leaders(context: &ClusterContext, leaders: &[peer::Leading]
 pub(super) async fn apply(
     context: &ClusterContext,
     member: &MemberName,
-    answer: peer::DirectoryResponse,
+    answer: peer::RegistryResponse,
     is_partial: bool,
     other_fork_since_ms: &mut Option<u64>,
 ) -> Result<(), String> {
@@ -157,13 +157,13 @@ pub(super) async fn apply(
     let former =
         context.cluster_view().view().ok().filter(|view| answering_cluster.is_some_and(|id| id != view.cluster_id));
     // Another cluster in memory is another fork too, for which this sidecar is about to restart.
-    if let Some(former) = former.filter(|_| !has_replica && answer.reign.is_some()) {
+    if let Some(former) = former.filter(|_| !has_replica && answer.leader_epoch.is_some()) {
         predecessor::report(context, member, &former).await?;
     }
 
     let is_same_fork = match has_replica {
-        true => context.peers().fork().accepts(answer.reign.map_or(0, |leader_epoch| leader_epoch.id)),
-        false => memory_management::accepts_fork(context, answer.reign.as_ref(), other_fork_since_ms),
+        true => context.peers().fork().accepts(answer.leader_epoch.map_or(0, |leader_epoch| leader_epoch.id)),
+        false => memory_management::accepts_fork(context, answer.leader_epoch.as_ref(), other_fork_since_ms),
     };
     if !is_same_fork {
         return Err("it belongs to another fork of the management group".to_owned());
@@ -178,8 +178,8 @@ pub(super) async fn apply(
         return Ok(());
     }
     let (registry, revision) = match context.cluster_view().view() {
-        Ok(_) if answer.directory.is_empty() && has_replica => return Ok(()),
-        Ok(view) if answer.directory.is_empty() => (view.registry.clone(), view.revision),
+        Ok(_) if answer.registry.is_empty() && has_replica => return Ok(()),
+        Ok(view) if answer.registry.is_empty() => (view.registry.clone(), view.revision),
         view => (decode(&answer, view.as_deref().ok())?, Revision(answer.revision)),
     };
     // This member's configuration may not name the leader.
@@ -192,7 +192,7 @@ pub(super) async fn apply(
         return Ok(());
     }
     // A volume stores nothing about an in-memory cluster.
-    if answer.reign.is_none() {
+    if answer.leader_epoch.is_none() {
         if !replacement::confirm_or_adopt_identity(context, Some(cluster_id)).await? {
             return Ok(());
         }
@@ -215,18 +215,18 @@ pub(super) async fn apply(
         return Ok(());
     }
     let machine_version = answer.machine_version;
-    let leader_epoch = answer.reign.map(memory_management::epoch_from_wire);
+    let leader_epoch = answer.leader_epoch.map(memory_management::epoch_from_wire);
     context.update_view(RegistryView { registry, revision, cluster_id, machine_version, leader_epoch, is_partial });
     // The view has dropped the leaders of the partitions that were new to it.
     record_leaders(context, &answer.leading)
 }
 
-fn decode(answer: &peer::DirectoryResponse, own: Option<&RegistryView>) -> Result<ClusterRegistry, String> {
+fn decode(answer: &peer::RegistryResponse, own: Option<&RegistryView>) -> Result<ClusterRegistry, String> {
     let mut registry: ClusterRegistry = match answer.changes_since {
-        0 => command::decode("directory", &answer.directory).map_err(|error| error.to_string())?,
+        0 => command::decode("directory", &answer.registry).map_err(|error| error.to_string())?,
         since => {
             let base = own.filter(|own| own.revision.0 == since).ok_or("its changes follow another view")?;
-            registry_changes::apply(&base.registry, &answer.directory)?
+            registry_changes::apply(&base.registry, &answer.registry)?
         }
     };
     registry.default_group = answer.default_partition_group.clone().map(PartitionGroupName);

@@ -85,9 +85,9 @@ fn set_report(context: &ClusterContext, report: Option<ReachabilityReport>) {
 
 /// Returns whether a member's view lacks a change that this sidecar knows. The member would not report that change being
 /// undone.
-fn lags(context: &ClusterContext, theirs: &peer::DirectoryResponse) -> bool {
+fn lags(context: &ClusterContext, theirs: &peer::RegistryResponse) -> bool {
     let own = context.cluster_view().view();
-    own.is_ok_and(|own| theirs.revision < own.revision.0 && theirs.directory != directory::encode(&own.registry))
+    own.is_ok_and(|own| theirs.revision < own.revision.0 && theirs.registry != directory::encode(&own.registry))
 }
 
 impl Subscription {

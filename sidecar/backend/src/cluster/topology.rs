@@ -43,7 +43,7 @@ struct State {
 struct Topology {
     registry: ClusterRegistry,
     /// Without the registry and its revision.
-    view: peer::DirectoryResponse,
+    view: peer::RegistryResponse,
     timeline: Timeline,
     reachable: Vec<String>,
     is_stale: bool,
@@ -153,7 +153,7 @@ impl TopologyPublisher {
                 .retain(|it| view.registry.access(&it.group.as_str().into(), identity.as_ref()) >= Access::Read);
         }
 
-        let mut response = peer::DirectoryResponse { revision: view.revision.0, ..topology.view.clone() };
+        let mut response = peer::RegistryResponse { revision: view.revision.0, ..topology.view.clone() };
         // A subscriber stops at a version that it lacks, so an older one that is accepted is told its own.
         response.machine_version =
             response.machine_version.min(*machine_version).max(version::required_of_client(response.machine_version));
@@ -182,7 +182,7 @@ impl Topology {
         };
         Self {
             registry: directory::for_clients(&view.registry),
-            view: peer::DirectoryResponse { revision: 0, ..directory::without_registry(context, view) },
+            view: peer::RegistryResponse { revision: 0, ..directory::without_registry(context, view) },
             timeline: Timeline::of(view.revision),
             reachable: reachable.map(|member| member.0.clone()).collect(),
             is_stale: is_stale || context.is_refused(),

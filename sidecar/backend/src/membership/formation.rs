@@ -111,8 +111,8 @@ pub fn acceptable(
     let Some(cluster_id) = identity_check::cluster_id(&proposal.cluster_id) else {
         return reject("the proposal carries no cluster id".to_owned());
     };
-    let from_wire = |peer::Seat { member, node_id, address }| Voter { member, node_id, address };
-    let formation = Formation { cluster_id, voters: proposal.seats.iter().cloned().map(from_wire).collect() };
+    let from_wire = |peer::Voter { member, node_id, address }| Voter { member, node_id, address };
+    let formation = Formation { cluster_id, voters: proposal.voters.iter().cloned().map(from_wire).collect() };
     if own.formation.as_ref() == Some(&formation) {
         return Ok(formation);
     }
@@ -244,10 +244,10 @@ mod tests {
         let proposal = peer::Formation {
             cluster_id: 9_u128.to_be_bytes().to_vec().into(),
             proposer: "member-1".into(),
-            seats: formation()
+            voters: formation()
                 .voters
                 .into_iter()
-                .map(|voter| peer::Seat { member: voter.member, node_id: voter.node_id, address: voter.address })
+                .map(|voter| peer::Voter { member: voter.member, node_id: voter.node_id, address: voter.address })
                 .collect(),
             cluster: "default".into(),
         };
@@ -257,6 +257,6 @@ mod tests {
         let recorded = Identity { formation: Some(formation()), formed: true, ..own.clone() };
         assert_eq!(acceptable(&recorded, true, &listed(), &proposal), Ok(formation()), "asked again, same answer");
         assert!(acceptable(&Identity { node_id: 7, ..own }, false, &listed(), &proposal).is_err());
-        assert!(acceptable(&recorded, false, &listed()[..2], &peer::Formation { seats: vec![], ..proposal }).is_err());
+        assert!(acceptable(&recorded, false, &listed()[..2], &peer::Formation { voters: vec![], ..proposal }).is_err());
     }
 }

@@ -83,7 +83,7 @@ struct Inner {
     refused: watch::Sender<Option<Rejection>>,
     leaves: AtomicBool,
     /// This member's fork of an in-memory management group.
-    fork: Mutex<Option<peer::Side>>,
+    fork: Mutex<Option<peer::Fork>>,
     generation: AtomicU64,
     /// For each member, when the last hello was sent that it has answered from this member's fork.
     backers: Mutex<BTreeMap<MemberName, u64>>,
@@ -275,9 +275,9 @@ impl PeerMonitor {
 
     /// Announces this member's fork of an in-memory management group. The wire calls a fork `Side`, and its leader epoch
     /// `reign`.
-    pub(crate) fn set_fork(&self, fork: Option<peer::Side>) {
+    pub(crate) fn set_fork(&self, fork: Option<peer::Fork>) {
         // The log index changes constantly, so it waits for the next regular hello.
-        let news = |fork: &Option<peer::Side>| fork.as_ref().map(|fork| (fork.reign, fork.leads, fork.members));
+        let news = |fork: &Option<peer::Fork>| fork.as_ref().map(|fork| (fork.leader_epoch, fork.leads, fork.members));
         let now = news(&fork);
         let before = std::mem::replace(&mut *self.0.fork.lock().expect("no panic while the lock is held"), fork);
         if news(&before) != now {

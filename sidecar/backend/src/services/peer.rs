@@ -15,7 +15,7 @@ use coterie_proto::admin::admin_server::AdminServer;
 use coterie_proto::admin::backups_server::BackupsServer;
 use coterie_proto::peer::frame::Body;
 use coterie_proto::peer::peer_server::{Peer, PeerServer};
-use coterie_proto::peer::{self, LaneOpened, Opening};
+use coterie_proto::peer::{self, AppendStreamOpened, Opening};
 use coterie_replication::{Partition, ProposeError};
 use futures_util::stream::{BoxStream, StreamExt as _};
 use tokio::sync::mpsc;
@@ -177,7 +177,7 @@ impl Service {
         if to_node != own.node {
             return Err(format!("this is identity {:016x}, not {to_node:016x}", own.node));
         }
-        if !self.fork().accepts(opening.side) {
+        if !self.fork().accepts(opening.fork_id) {
             return Err("the sender belongs to another fork of the management group".to_owned());
         }
         if !self.is_admitted(opening) {
@@ -259,10 +259,10 @@ impl Service {
             waited_ms,
             fence,
             wait_ms,
-            side,
+            fork_id,
             generation,
         } = request;
-        if !self.fork().accepts(side) {
+        if !self.fork().accepts(fork_id) {
             return Err(ProposeError::NotLeader(None));
         }
 
@@ -343,9 +343,9 @@ impl LinkHandler for Service {
                 Some(Body::Messaged(not_delivered(&Rejection::new(ErrorCode::MemberUnreachable, why))))
             }
             Body::Message(message) => Some(Body::Messaged(self.deliver_message(message).await)),
-            Body::LaneOpened(_)
-            | Body::Lane(_)
-            | Body::LaneClosed(_)
+            Body::AppendStreamOpened(_)
+            | Body::Append(_)
+            | Body::AppendStreamClosed(_)
             | Body::RaftAnswer(_)
             | Body::Proposed(_)
             | Body::Queried(_)
@@ -355,7 +355,12 @@ impl LinkHandler for Service {
         }
     }
 
-    fn replica(&self, by: &Caller, opening: Option<&Opening>, opened: &LaneOpened) -> Result<AppendHandler, String> {
+    fn replica(
+        &self,
+        by: &Caller,
+        opening: Option<&Opening>,
+        opened: &AppendStreamOpened,
+    ) -> Result<AppendHandler, String> {
         self.rights(by).authorize(Action::Replicate, String::new).map_err(|rejection| rejection.message)?;
         let partition = self.addressed_replica(opening, opened.partition.clone(), opened.to_node)?;
         Ok(Box::new(move |messages| Box::pin(async move { partition.handle_append_stream(messages).await })))
@@ -502,7 +507,7 @@ impl Peer for PeerGate {
         Ok(Response::new(answers.boxed()))
     }
 
-    async fn directory(&self, request: Request<peer::DirectoryRequest>) -> RpcResult<peer::DirectoryResponse> {
+    async fn directory(&self, request: Request<peer::RegistryRequest>) -> RpcResult<peer::RegistryResponse> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
         cluster::directory::serve(&service.context, &viewer(&caller), request.into_inner()).map(Response::new)
     }

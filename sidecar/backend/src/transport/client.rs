@@ -57,7 +57,7 @@ impl Sender {
     /// Builds the first frame of a link.
     pub(crate) fn opening(self) -> peer::Opening {
         let Self { node, run, wire: WireVersions { oldest, newest } } = self;
-        peer::Opening { version: oldest, newest, from_node: node, from_run: run, side: 0, route: 0, dialled: 0 }
+        peer::Opening { version: oldest, newest, from_node: node, from_run: run, fork_id: 0, route: 0, dialled: 0 }
     }
 }
 
@@ -448,7 +448,7 @@ impl Transport for Peers {
         to: &Target,
         partition: &PartitionId,
     ) -> Result<Box<dyn transport::AppendStream>, transport::Error> {
-        let opened = peer::LaneOpened { partition: Some(to_wire(partition)), to_node: to.node.0 };
+        let opened = peer::AppendStreamOpened { partition: Some(to_wire(partition)), to_node: to.node.0 };
         let stream = self.link(&to.member).and_then(|link| link.open_append_stream(opened));
         let stream = stream.map_err(|error| unreachable(&to.member, error))?;
         Ok(Box::new(PeerAppendStream { member: to.member.clone(), stream }))
@@ -462,7 +462,7 @@ impl Transport for Peers {
         let route = self.route(&to.member).ok_or_else(|| unreachable(&to.member, no_address(&to.member)))?;
         let (messages, queued) = mpsc::channel(limits::SNAPSHOT_QUEUE_MAX);
         let first = peer::SnapshotMessage {
-            opening: Some(peer::Opening { side: self.0.fork.wire_id(), ..self.0.sender.opening() }),
+            opening: Some(peer::Opening { fork_id: self.0.fork.wire_id(), ..self.0.sender.opening() }),
             partition: Some(to_wire(partition)),
             to_node: to.node.0,
             payload: Bytes::new(),

@@ -58,9 +58,9 @@ impl Error {
 pub type Malformed = postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
 
 /// The highest version byte that this binary accepts in front of an encoded value.
-pub const WIRE_VERSION: u8 = 14;
+pub const CODEC_VERSION: u8 = 14;
 
-const _: () = assert!(WIRE_VERSION as u32 == version::MACHINE_VERSION);
+const _: () = assert!(CODEC_VERSION as u32 == version::MACHINE_VERSION);
 
 /// Encodes a value, prefixed with version 1, which every binary reads. The caller must send a newer variant only to
 /// binaries that support it. For commands, `Envelope::encode` lets the leader check that.
@@ -71,15 +71,15 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub(super) fn encode_as<T: Serialize>(version: u32, value: &T) -> Vec<u8> {
     // Most values fit, so the buffer rarely grows.
     let mut bytes = Vec::with_capacity(128);
-    bytes.push(u8::try_from(version).expect("no version is above WIRE_VERSION"));
+    bytes.push(u8::try_from(version).expect("no version is above CODEC_VERSION"));
     postcard::serialize_with_flavor(value, bytes).expect("values of this module have no unencodable parts")
 }
 
 /// Decodes the output of [`encode`]. Trailing bytes are an error.
 pub fn decode<T: for<'a> Deserialize<'a>>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
     let (version, rest) = bytes.split_first().ok_or(Error::Empty { what })?;
-    if !(1..=WIRE_VERSION).contains(version) {
-        return Err(Error::Version { what, version: *version, known: WIRE_VERSION });
+    if !(1..=CODEC_VERSION).contains(version) {
+        return Err(Error::Version { what, version: *version, known: CODEC_VERSION });
     }
     postcard::from_bytes_exact(rest).map_err(|source| Error::Decode { what, source })
 }

@@ -278,7 +278,7 @@ impl Partition {
     /// Rejects a command whose version some replica might not support, because that replica would stop. All replicas
     /// support the versions up to the active machine version.
     fn check_version(&self, body: &[u8]) -> Result<(), ProposeError> {
-        let known = self.inner.replica.version().min(command::WIRE_VERSION.into());
+        let known = self.inner.replica.version().min(command::CODEC_VERSION.into());
         let message = match body.first().map(|version| u32::from(*version)) {
             Some(version) if (1..=known).contains(&version) => return Ok(()),
             Some(version) => format!(

@@ -193,7 +193,7 @@ pub(super) fn awaits_claims(context: &ClusterContext) -> bool {
 
     // The file of a client sidecar does not list the members.
     let peers = monitor.peer_states();
-    let others = peers.iter().filter(|(member, peer)| peer.identity.side.is_some() && monitor.reachable(member));
+    let others = peers.iter().filter(|(member, peer)| peer.identity.fork.is_some() && monitor.reachable(member));
     others.count() + usize::from(context.listed_voters().contains(context.name())) >= epoch.quorum as usize
 }
 
@@ -232,7 +232,7 @@ fn peer_reports(context: &ClusterContext) -> Vec<PeerReport> {
     let peers = context.peer_monitor().peer_states();
     let is_reachable = |member: &&MemberName| *member != context.name() && context.peer_monitor().reachable(member);
     let report = |member: &MemberName| {
-        let fork = peers.get(member).and_then(|peer| peer.identity.side.as_ref()).and_then(from_wire);
+        let fork = peers.get(member).and_then(|peer| peer.identity.fork.as_ref()).and_then(from_wire);
         PeerReport { member: member.clone(), fork }
     };
     context.listed_voters().iter().filter(is_reachable).map(report).collect()
@@ -383,7 +383,7 @@ async fn open(
 /// stays with the fork that it knows and its successors, and restarts once only other forks answer.
 pub(crate) fn accepts_fork(
     context: &ClusterContext,
-    epoch: Option<&peer::Reign>,
+    epoch: Option<&peer::LeaderEpoch>,
     other_fork_since_ms: &mut Option<u64>,
 ) -> bool {
     let (own, epoch) = (context.peers().fork().epoch_id(), epoch.copied().unwrap_or_default());
@@ -456,25 +456,25 @@ fn remembered_generation(context: &ClusterContext) -> u64 {
     context.peer_monitor().peer_states().values().map(|peer| peer.identity.generation).fold(own, u64::max)
 }
 
-fn to_wire(fork: &ForkStatus) -> peer::Side {
+fn to_wire(fork: &ForkStatus) -> peer::Fork {
     let ForkStatus { cluster_id, epoch, leads, last_index: held, is_heir, members } = *fork;
     let cluster_id = cluster_id.to_be_bytes().to_vec().into();
-    peer::Side { cluster_id, reign: Some(epoch_to_wire(epoch)), leads, held, members, is_newcomer: !is_heir }
+    peer::Fork { cluster_id, leader_epoch: Some(epoch_to_wire(epoch)), leads, held, members, is_newcomer: !is_heir }
 }
 
-pub(crate) fn epoch_to_wire(epoch: LeaderEpoch) -> peer::Reign {
+pub(crate) fn epoch_to_wire(epoch: LeaderEpoch) -> peer::LeaderEpoch {
     let LeaderEpoch { id, number, predecessor: after, predecessor_index: from, quorum, lacks_majority, generation } =
         epoch;
-    peer::Reign { id, number, after, from, quorum, lacks_majority, generation }
+    peer::LeaderEpoch { id, number, after, from, quorum, lacks_majority, generation }
 }
 
-pub(crate) fn epoch_from_wire(epoch: peer::Reign) -> LeaderEpoch {
-    let peer::Reign { id, number, after, from, quorum, lacks_majority, generation } = epoch;
+pub(crate) fn epoch_from_wire(epoch: peer::LeaderEpoch) -> LeaderEpoch {
+    let peer::LeaderEpoch { id, number, after, from, quorum, lacks_majority, generation } = epoch;
     LeaderEpoch { id, number, predecessor: after, predecessor_index: from, quorum, lacks_majority, generation }
 }
 
-fn from_wire(fork: &peer::Side) -> Option<ForkStatus> {
-    let peer::Side { cluster_id, reign: epoch, leads, held, members, is_newcomer } = fork;
+fn from_wire(fork: &peer::Fork) -> Option<ForkStatus> {
+    let peer::Fork { cluster_id, leader_epoch: epoch, leads, held, members, is_newcomer } = fork;
     let (cluster_id, epoch) = (identity_check::cluster_id(cluster_id)?, epoch_from_wire((*epoch)?));
     Some(ForkStatus { cluster_id, epoch, leads: *leads, last_index: *held, is_heir: !is_newcomer, members: *members })
 }

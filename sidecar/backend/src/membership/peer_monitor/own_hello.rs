@@ -42,7 +42,7 @@ impl PeerMonitor {
             formed: identity.formed,
             timing: self.0.own.timing.label().to_owned(),
             leaves: self.0.leaves.load(Ordering::Acquire),
-            side: self.0.fork.lock().expect("no panic while the lock is held").clone(),
+            fork: self.0.fork.lock().expect("no panic while the lock is held").clone(),
             generation: self.0.generation.load(Ordering::Acquire),
             delays: None,
             session_timeout_ms: session_timeouts.direct_ms,

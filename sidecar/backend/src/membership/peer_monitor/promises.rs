@@ -62,7 +62,7 @@ impl PeerMonitor {
 
     /// Records a member's answer to the hello of `sent_ms`, if that member is in the epoch `epoch_id` too.
     pub(super) fn record_backer(&self, from: &peer::Identity, epoch_id: u64, sent_ms: u64) {
-        if from.side.as_ref().and_then(|fork| fork.reign).is_some_and(|epoch| epoch.id == epoch_id) {
+        if from.fork.as_ref().and_then(|fork| fork.leader_epoch).is_some_and(|epoch| epoch.id == epoch_id) {
             self.backers().insert(MemberName(from.member.clone()), sent_ms);
         }
     }

@@ -321,7 +321,7 @@ impl UpstreamReader {
             partition: Some(to_wire(partition)),
             key: primitive.to_string(),
             after: after.map(|after| command::encode(&after).into()).unwrap_or_default(),
-            side: *fork_id,
+            fork_id: *fork_id,
             watcher: self.watches.0.own.0.clone(),
             prefix: scope.prefix().to_owned(),
             own_members: matches!(scope, WatchScope::Sidecar(_)),

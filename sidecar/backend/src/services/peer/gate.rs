@@ -59,7 +59,7 @@ pub(super) fn refuse_frame(service: &Service, by: &Caller, frame: &Body) -> Opti
         // Each item of these batches has its own verdict.
         Body::Propose(_) | Body::Query(_) | Body::KeepAlive(_) => None,
         // An append stream is checked when it gets its replica.
-        Body::LaneOpened(_) | Body::Lane(_) | Body::LaneClosed(_) => None,
+        Body::AppendStreamOpened(_) | Body::Append(_) | Body::AppendStreamClosed(_) => None,
         // These are not calls, and are ignored.
         Body::RaftAnswer(_)
         | Body::Proposed(_)

@@ -89,7 +89,7 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
     let first = Frames {
         opening: Some(context.peers().sender().opening()),
         frames: vec![first],
-        side: context.peers().fork().wire_id(),
+        fork_id: context.peers().fork().wire_id(),
     };
     let answers = stream::once(ready(first)).chain(answers.filter_map(|frames| ready(frames.ok())));
     let calls = context.peers().open_stream(member, REACH_PATH, answers).await;

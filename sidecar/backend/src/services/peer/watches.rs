@@ -38,7 +38,7 @@ pub(super) fn serve(
         return Err(Status::unavailable("the replica of this partition has not caught up yet"));
     }
     let fork = context.peers().fork().clone();
-    if !fork.accepts(request.side) {
+    if !fork.accepts(request.fork_id) {
         return Err(Status::unavailable("this member belongs to another fork of the management group"));
     }
 
@@ -74,7 +74,7 @@ pub(super) fn serve(
         reads_details: request.reads_details,
         reads_view_start: request.reads_view_start,
         fork,
-        callers_fork: request.side,
+        callers_fork: request.fork_id,
         answers: caller.answers.clone(),
         views: caller.views.clone(),
         unsent_chunk: None,

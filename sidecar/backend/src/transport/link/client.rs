@@ -159,7 +159,10 @@ impl Shared {
                     let answer = if error.is_empty() { Ok(payload) } else { Err(error) };
                     drop(answers.send(answer));
                 }
-                (Some(Recipient::AppendStream(answers)), Body::LaneClosed(peer::LaneClosed { error })) => {
+                (
+                    Some(Recipient::AppendStream(answers)),
+                    Body::AppendStreamClosed(peer::AppendStreamClosed { error }),
+                ) => {
                     drop(answers.send(Err(error)));
                     pending.remove(&id);
                 }
@@ -224,9 +227,12 @@ impl Link {
     }
 
     /// Opens an append stream, whose messages arrive and are answered in order.
-    pub(in crate::transport) fn open_append_stream(&self, opened: peer::LaneOpened) -> Result<AppendStream, CallError> {
+    pub(in crate::transport) fn open_append_stream(
+        &self,
+        opened: peer::AppendStreamOpened,
+    ) -> Result<AppendStream, CallError> {
         let (sender, answers) = mpsc::unbounded_channel();
-        let entry = self.send(Recipient::AppendStream(sender), Body::LaneOpened(opened))?;
+        let entry = self.send(Recipient::AppendStream(sender), Body::AppendStreamOpened(opened))?;
         Ok(AppendStream { entry, answers })
     }
 
@@ -311,7 +317,7 @@ impl Link {
     async fn deliver_all(&self, mut inbound: Messages<Frames>) -> String {
         loop {
             match inbound.try_next().await {
-                Ok(Some(frames)) if !self.0.fork.accepts(frames.side) => {
+                Ok(Some(frames)) if !self.0.fork.accepts(frames.fork_id) => {
                     return "the peer belongs to another fork of the management group".to_owned();
                 }
                 Ok(Some(frames)) => self.0.deliver(frames.frames),
@@ -357,7 +363,7 @@ impl PendingGuard {
 
     /// Notifies the peer of the end, even if the queue is full, so that it frees its side. A closed queue has no peer.
     fn notify_closed(&self) {
-        let frame = Frame { id: self.id, body: Some(Body::LaneClosed(peer::LaneClosed::default())) };
+        let frame = Frame { id: self.id, body: Some(Body::AppendStreamClosed(peer::AppendStreamClosed::default())) };
         let _ = self.shared.queue.push_always(Class::Bulk, frame, 0);
     }
 }
@@ -378,7 +384,7 @@ pub(in crate::transport) struct AppendStream {
 impl AppendStream {
     /// Queues the next message.
     pub(in crate::transport) fn send(&self, payload: Bytes) -> Result<(), CallError> {
-        self.entry.shared.push(self.entry.id, Body::Lane(payload))
+        self.entry.shared.push(self.entry.id, Body::Append(payload))
     }
 
     /// Returns the next response. An error ends the stream. It is cancel-safe.
@@ -405,8 +411,8 @@ impl Stream for Outbound {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Frames>> {
         if let Some(opening) = self.opening.take() {
-            let side = self.shared.fork.wire_id();
-            return Poll::Ready(Some(Frames { opening: Some(opening), frames: Vec::new(), side }));
+            let fork_id = self.shared.fork.wire_id();
+            return Poll::Ready(Some(Frames { opening: Some(opening), frames: Vec::new(), fork_id }));
         }
         loop {
             let queue = &self.shared.queue;
@@ -419,11 +425,11 @@ impl Stream for Outbound {
                     true
                 }
                 // Drop the frames of a cancelled call, but not the notice that a stream has closed.
-                None => matches!(frame.body, Some(Body::LaneClosed(_))),
+                None => matches!(frame.body, Some(Body::AppendStreamClosed(_))),
             });
             drop(pending);
             if !frames.is_empty() {
-                return Poll::Ready(Some(Frames { opening: None, frames, side: self.shared.fork.wire_id() }));
+                return Poll::Ready(Some(Frames { opening: None, frames, fork_id: self.shared.fork.wire_id() }));
             }
         }
     }
@@ -479,7 +485,7 @@ mod tests {
         assert!(cancelled.is_err() && frames.len() == 1);
         let notices = sent(&mut outbound).await;
         assert_eq!(notices[0].id, frames[0].id);
-        assert!(matches!(notices[..], [Frame { body: Some(Body::LaneClosed(_)), .. }]), "{notices:?}");
+        assert!(matches!(notices[..], [Frame { body: Some(Body::AppendStreamClosed(_)), .. }]), "{notices:?}");
     }
 
     #[tokio::test]
@@ -545,12 +551,12 @@ mod tests {
     async fn an_append_stream_gets_its_responses_in_order_and_its_end_reaches_the_peer() {
         let link = Link::new(Fork::default(), Budget::default());
         let mut outbound = connect(&link).await;
-        let mut stream = link.open_append_stream(peer::LaneOpened::default()).unwrap();
+        let mut stream = link.open_append_stream(peer::AppendStreamOpened::default()).unwrap();
         stream.send(Bytes::from_static(b"one")).unwrap();
         let frames = sent(&mut outbound).await;
         assert!(matches!(
             frames.iter().map(|frame| frame.body.as_ref().unwrap()).collect::<Vec<_>>()[..],
-            [Body::LaneOpened(_), Body::Lane(_)]
+            [Body::AppendStreamOpened(_), Body::Append(_)]
         ));
         let id = frames[0].id;
         let answer = |number: u8| {
@@ -563,6 +569,6 @@ mod tests {
         assert_eq!(stream.answer().await, Err("the connection ended".to_owned()));
         drop(stream);
         let frames = sent(&mut outbound).await;
-        assert!(matches!(frames[..], [Frame { body: Some(Body::LaneClosed(_)), .. }]));
+        assert!(matches!(frames[..], [Frame { body: Some(Body::AppendStreamClosed(_)), .. }]));
     }
 }

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use coterie_env::spawn::BoxFuture;
 use coterie_mutants::{Point, rarely};
 use coterie_proto::peer::frame::Body;
-use coterie_proto::peer::{Frame, Frames, LaneClosed, LaneOpened, Opening, RaftAnswer};
+use coterie_proto::peer::{AppendStreamClosed, AppendStreamOpened, Frame, Frames, Opening, RaftAnswer};
 use futures_util::stream::{BoxStream, FuturesUnordered};
 use futures_util::{Stream, StreamExt as _};
 use tokio::sync::mpsc::error::TrySendError;
@@ -48,7 +48,12 @@ pub(crate) trait LinkHandler: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Option<Body>> + Send;
 
     /// Returns the replica that an append stream addresses, after checking the identities of both ends.
-    fn replica(&self, by: &Caller, opening: Option<&Opening>, opened: &LaneOpened) -> Result<AppendHandler, String>;
+    fn replica(
+        &self,
+        by: &Caller,
+        opening: Option<&Opening>,
+        opened: &AppendStreamOpened,
+    ) -> Result<AppendHandler, String>;
 
     /// Returns whether the link's other end is a member that passed the identity check.
     fn is_admitted(&self, opening: &Opening) -> bool;
@@ -80,7 +85,7 @@ impl Stream for Responses {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let taken = self.queue.poll_take(self.reader, context, limits::LINK_BATCH_MAX, limits::LINK_BATCH_BYTES_MAX);
-        taken.map(|frames| frames.map(|frames| Ok(Frames { opening: None, frames, side: self.fork.wire_id() })))
+        taken.map(|frames| frames.map(|frames| Ok(Frames { opening: None, frames, fork_id: self.fork.wire_id() })))
     }
 }
 
@@ -159,7 +164,7 @@ impl<S: LinkHandler> LinkServer<S> {
                 }
                 () = self.queue.wait_for_capacity(), if !has_capacity => {}
                 message = requests.next() => {
-                    let Some(Ok(Frames { opening, frames, side: fork })) = message else { break };
+                    let Some(Ok(Frames { opening, frames, fork_id: fork })) = message else { break };
                     if frames.len() > limits::LINK_BATCH_MAX || !self.service.fork().accepts(fork) {
                         break;
                     }
@@ -168,9 +173,9 @@ impl<S: LinkHandler> LinkServer<S> {
                     }
                     for Frame { id, body } in frames {
                         match body {
-                            Some(Body::LaneOpened(opened)) => self.open_append_stream(id, &opened),
-                            Some(Body::Lane(payload)) => self.on_append(id, payload),
-                            Some(Body::LaneClosed(_)) => drop((self.append_streams.remove(&id), self.cancels.remove(&id))),
+                            Some(Body::AppendStreamOpened(opened)) => self.open_append_stream(id, &opened),
+                            Some(Body::Append(payload)) => self.on_append(id, payload),
+                            Some(Body::AppendStreamClosed(_)) => drop((self.append_streams.remove(&id), self.cancels.remove(&id))),
                             Some(body @ (Body::Raft(_) | Body::KeepAlive(_))) => urgent.push(self.call(id, body)),
                             Some(body) if calls.len() < limits::LINK_CALLS_MAX => calls.push(self.call(id, body)),
                             Some(body) => {
@@ -208,7 +213,7 @@ impl<S: LinkHandler> LinkServer<S> {
         }
     }
 
-    fn open_append_stream(&mut self, id: u64, opened: &LaneOpened) {
+    fn open_append_stream(&mut self, id: u64, opened: &AppendStreamOpened) {
         match self.service.replica(&self.by, self.opening.as_ref(), opened) {
             Ok(replica) => {
                 let (sender, messages) = mpsc::channel(limits::APPEND_STREAM_QUEUE_MAX);
@@ -236,7 +241,7 @@ impl<S: LinkHandler> LinkServer<S> {
     }
 
     fn close_append_stream(&self, id: u64, error: String) {
-        queue_response(&self.queue, Frame { id, body: Some(Body::LaneClosed(LaneClosed { error })) });
+        queue_response(&self.queue, Frame { id, body: Some(Body::AppendStreamClosed(AppendStreamClosed { error })) });
     }
 }
 
@@ -266,8 +271,10 @@ async fn serve_append_stream(
         let admitted = opening.is_some_and(|opening| service.is_admitted(&opening));
         let (body, is_last) = match answer {
             Ok(payload) if admitted => (Body::RaftAnswer(RaftAnswer { payload, error: String::new() }), false),
-            Ok(_) => (Body::LaneClosed(LaneClosed { error: "the sender is not admitted".to_owned() }), true),
-            Err(error) => (Body::LaneClosed(LaneClosed { error }), true),
+            Ok(_) => {
+                (Body::AppendStreamClosed(AppendStreamClosed { error: "the sender is not admitted".to_owned() }), true)
+            }
+            Err(error) => (Body::AppendStreamClosed(AppendStreamClosed { error }), true),
         };
         if !queue_response(&queue, Frame { id, body: Some(body) }) || is_last {
             return;
@@ -280,7 +287,7 @@ fn queue_response(queue: &Queue<Frame>, frame: Frame) -> bool {
     let bytes = frame.body.as_ref().map_or(0, Body::encoded_len);
     let class = match frame.body {
         // All frames of an append stream use one class, which keeps their order.
-        Some(Body::RaftAnswer(_) | Body::LaneClosed(_) | Body::KeptAlive(_)) => Class::Urgent,
+        Some(Body::RaftAnswer(_) | Body::AppendStreamClosed(_) | Body::KeptAlive(_)) => Class::Urgent,
         _ => Class::Bulk,
     };
     queue.push_always(class, frame, bytes).is_ok()
@@ -340,7 +347,12 @@ mod tests {
         }
 
         /// Node 1 echoes every message, node 2 reads none, and no other node exists.
-        fn replica(&self, _: &Caller, opening: Option<&Opening>, opened: &LaneOpened) -> Result<AppendHandler, String> {
+        fn replica(
+            &self,
+            _: &Caller,
+            opening: Option<&Opening>,
+            opened: &AppendStreamOpened,
+        ) -> Result<AppendHandler, String> {
             opening.ok_or("a link begins with its opening")?;
             match opened.to_node {
                 1 => Ok(Box::new(|messages| {
@@ -406,7 +418,7 @@ mod tests {
             let frame = |(id, body)| Frame { id, body: Some(body) };
             let frames: Vec<Frame> = frames.into_iter().map(frame).collect();
             for batch in frames.chunks(limits::LINK_BATCH_MAX) {
-                let frames = Frames { opening: Some(Opening::default()), frames: batch.to_vec(), side: 0 };
+                let frames = Frames { opening: Some(Opening::default()), frames: batch.to_vec(), fork_id: 0 };
                 self.requests.send(Ok(frames)).await.expect("the link is read");
             }
         }
@@ -453,11 +465,11 @@ mod tests {
     }
 
     fn append_stream_to(to_node: u64) -> Body {
-        Body::LaneOpened(LaneOpened { to_node, ..LaneOpened::default() })
+        Body::AppendStreamOpened(AppendStreamOpened { to_node, ..AppendStreamOpened::default() })
     }
 
     fn message(number: u64) -> Body {
-        Body::Lane(Bytes::from(number.to_string()))
+        Body::Append(Bytes::from(number.to_string()))
     }
 
     /// Returns the responses of one append stream as numbers.
@@ -519,7 +531,7 @@ mod tests {
         for id in 1..3 {
             link.send([(id, message())]).await;
             until(|| is_held(true)(&link.fake)).await;
-            link.send([(id, Body::LaneClosed(LaneClosed::default()))]).await;
+            link.send([(id, Body::AppendStreamClosed(AppendStreamClosed::default()))]).await;
             until(|| is_held(false)(&link.fake)).await;
         }
     }
@@ -551,7 +563,9 @@ mod tests {
         link.send([(1, message(most)), (1, message(most + 1)), (2, message(8))]).await;
         let mut answers = link.take(2).await;
         answers.sort_by_key(|(id, _)| *id);
-        let [(1, Body::LaneClosed(closed)), (2, Body::RaftAnswer(_))] = &answers[..] else { panic!("{answers:?}") };
+        let [(1, Body::AppendStreamClosed(closed)), (2, Body::RaftAnswer(_))] = &answers[..] else {
+            panic!("{answers:?}")
+        };
         assert_eq!(closed.error, "too many messages of one append stream are in flight");
     }
 
@@ -559,13 +573,13 @@ mod tests {
     async fn an_append_stream_to_no_replica_or_from_a_refused_member_is_closed_with_the_reason() {
         let mut link = Link::open();
         link.send([(1, append_stream_to(9)), (1, message(1))]).await;
-        let [(1, Body::LaneClosed(closed))] = &link.take(1).await[..] else { panic!("it is not closed") };
+        let [(1, Body::AppendStreamClosed(closed))] = &link.take(1).await[..] else { panic!("it is not closed") };
         assert_eq!(closed.error, "no replica 9");
         link.send([(2, append_stream_to(1)), (2, message(1))]).await;
         assert_eq!(numbers(&link.take(1).await, 2), [1]);
         link.fake.admitted.store(false, Ordering::Relaxed);
         link.send([(2, message(2))]).await;
-        let [(2, Body::LaneClosed(closed))] = &link.take(1).await[..] else { panic!("it is not closed") };
+        let [(2, Body::AppendStreamClosed(closed))] = &link.take(1).await[..] else { panic!("it is not closed") };
         assert_eq!(closed.error, "the sender is not admitted");
     }
 
@@ -605,7 +619,7 @@ mod tests {
         let mut link = Link::open();
         let frame = |id| Frame { id, body: Some(keep_alive()) };
         let frames = (0..=limits::LINK_BATCH_MAX as u64).map(frame).collect();
-        link.requests.send(Ok(Frames { opening: None, frames, side: 0 })).await.expect("the link is read");
+        link.requests.send(Ok(Frames { opening: None, frames, fork_id: 0 })).await.expect("the link is read");
         let ended = tokio::time::timeout(TIMEOUT, link.answers.next()).await.expect("it ends");
         assert!(ended.is_none() && link.fake.keep_alives.load(Ordering::Relaxed) == 0);
     }
@@ -615,7 +629,7 @@ mod tests {
         let link = Link::open();
         link.send([(1, keep_alive())]).await;
         drop(link.answers);
-        let frames = Frames { opening: None, frames: vec![Frame { id: 2, body: Some(keep_alive()) }], side: 0 };
+        let frames = Frames { opening: None, frames: vec![Frame { id: 2, body: Some(keep_alive()) }], fork_id: 0 };
         // It may have ended already.
         let _ = link.requests.send(Ok(frames)).await;
         tokio::time::timeout(TIMEOUT, link.requests.closed()).await.expect("it is read no more");

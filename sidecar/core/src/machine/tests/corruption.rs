@@ -54,7 +54,7 @@ proptest! {
         let mut machine = if management { Machine::management() } else { Machine::new(0) };
         for bytes in &commands {
             serve(&mut machine, bytes);
-            serve(&mut machine, &[&[crate::command::WIRE_VERSION], &bytes[..]].concat());
+            serve(&mut machine, &[&[crate::command::CODEC_VERSION], &bytes[..]].concat());
         }
         prop_assert!(restore(&chunks(&machine)).unwrap() == machine);
     }

@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use super::snapshot::Restorer;
 use super::*;
 use crate::command::{
-    Condition, EntryChange, Error, GroupConfig, GroupOp, LeaveReason, LockEvent, LockHolders, LockLeaveReason, LockOp,
-    LockRequestState, LockRequestView, LockView, MapEvent, MapOp, Presence, Query, QueryResult, RegistryOp, Reply,
-    ScheduleOp,
+    Command, Condition, EntryChange, Envelope, Error, Event, EventKind, GroupConfig, GroupEvent, GroupOp, GroupView,
+    LeaveReason, LockEvent, LockHolders, LockLeaveReason, LockOp, LockRequestState, LockRequestView, LockView,
+    MapEvent, MapOp, Outcome, Presence, PrimitiveView, Query, QueryResult, QueueStatus, RegistryOp, Reply, ScheduleOp,
 };
-use crate::ids::{MemberId, MemberName, PartitionGroupName, RequestId, Run, TERM_BITS, Token};
+use crate::ids::{
+    EventId, MapName, MemberId, MemberName, PartitionGroupName, Primitive, PrimitiveKind, QueueId, RequestId, Run,
+    SessionId, TERM_BITS, Token,
+};
 use crate::registry::{MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
 use witness::Witness;
 

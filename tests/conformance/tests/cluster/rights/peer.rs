@@ -101,7 +101,7 @@ pub(super) fn partition(group: &str) -> Option<peer::Partition> {
 /// Returns a link that sends one frame and stays open.
 pub(super) fn link_with(body: Body) -> impl Stream<Item = Frames> {
     let opening = Some(Opening { version: 1, newest: u32::MAX, ..Opening::default() });
-    stream::iter([Frames { opening, frames: vec![Frame { id: 1, body: Some(body) }], side: 0 }])
+    stream::iter([Frames { opening, frames: vec![Frame { id: 1, body: Some(body) }], fork_id: 0 }])
         .chain(stream::pending())
 }
 

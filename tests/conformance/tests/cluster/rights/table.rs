@@ -1,4 +1,4 @@
-//! Tries every cell of docs/reference/rights.md on a member's peer port.
+//! Tries every cell of docs/reference/rights-and-quotas.md on a member's peer port.
 
 use coterie_conformance::run;
 use coterie_core::command::listing::{ListKind, ListQuery};
@@ -20,7 +20,7 @@ use futures_util::stream;
 
 use super::peer::{Claims, PeerCaller, RuledMember, SHOP, SYSTEM, failure_of, link_with, open_session, partition};
 
-const PAGE: &str = include_str!("../../../../../docs/reference/rights.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/rights-and-quotas.md");
 const OTHER: &str = "another-sidecar";
 
 fn map(op: MapOp) -> Command {
@@ -207,7 +207,9 @@ async fn attempt(member: &PeerCaller, by: &PeerCaller, action: Action, call: &st
             let registry = [Query::Primitive(address("map")), list(ListKind::RecordedMaps(SHOP.into()))];
             without_values([by.query(SHOP, &data).await, by.query(SYSTEM, &registry).await].concat())
         }
-        ("KeepAlive" | "Message" | "Raft" | "LaneOpened", _) => vec![send_frame(member, by, action, call).await],
+        ("KeepAlive" | "Message" | "Raft" | "AppendStreamOpened", _) => {
+            vec![send_frame(member, by, action, call).await]
+        }
         ("TakePermits", _) => vec![take_permits(by).await],
         _ => vec![Box::pin(call_rpc(by, action, call)).await.map_err(failure_of)],
     }
@@ -229,7 +231,7 @@ async fn send_frame(member: &PeerCaller, by: &PeerCaller, action: Action, call: 
             Body::Message(peer::Message { partition, sidecar: OTHER.to_owned(), timeout_ms: 100, ..Default::default() })
         }
         "Raft" => Body::Raft(peer::Raft { partition, ..Default::default() }),
-        _ => Body::LaneOpened(peer::LaneOpened { partition, to_node: 0 }),
+        _ => Body::AppendStreamOpened(peer::AppendStreamOpened { partition, to_node: 0 }),
     };
 
     match by.call(body).await? {
@@ -239,7 +241,8 @@ async fn send_frame(member: &PeerCaller, by: &PeerCaller, action: Action, call: 
             other => panic!("{other:?}"),
         },
         Body::Messaged(peer::Messaged { result: Some(peer::messaged::Result::Failure(failure)) }) => Err(failure),
-        Body::RaftAnswer(peer::RaftAnswer { error, .. }) | Body::LaneClosed(peer::LaneClosed { error }) => {
+        Body::RaftAnswer(peer::RaftAnswer { error, .. })
+        | Body::AppendStreamClosed(peer::AppendStreamClosed { error }) => {
             let code = if error.contains("may not replicate") { "forbidden" } else { "InvalidArgument" };
             Err(Failure { code: code.to_owned(), message: error })
         }
@@ -278,7 +281,7 @@ async fn call_rpc(by: &PeerCaller, action: Action, call: &str) -> Result<(), ton
         ("Tunnel", _) => peer.tunnel(stream::empty()).await.map(drop),
         ("Link", _) => peer.link(stream::empty()).await.map(drop),
         ("Reach", _) => peer.reach(link_with(Body::Reached(peer::Reached { member }))).await.map(drop),
-        ("Directory", _) => peer.directory(peer::DirectoryRequest::default()).await.map(drop),
+        ("Directory", _) => peer.directory(peer::RegistryRequest::default()).await.map(drop),
         ("Subscribe", _) => peer.subscribe(peer::SubscribeRequest { member, ..Default::default() }).await.map(drop),
         ("ListClients", _) => peer.list_clients(peer::ListClientsRequest::default()).await.map(drop),
         ("ListReplicas", _) => peer.list_replicas(peer::ListReplicasRequest::default()).await.map(drop),
