@@ -57,7 +57,7 @@ def data_source() -> Iterator[dict[str, str]]:
 
 
 @pytest.fixture
-def start_pod(framework: str, request: pytest.FixtureRequest) -> Iterator[Callable[[], Pod]]:
+def start_pod(framework: str, request: pytest.FixtureRequest) -> Iterator[Callable[..., Pod]]:
     """Returns a function that starts the application beside an unused client sidecar, and waits until it is ready."""
     shared = {**os.environ, "BOOKING_INTERVAL_MS": "50"}
     if framework == "spring":
@@ -66,12 +66,12 @@ def start_pod(framework: str, request: pytest.FixtureRequest) -> Iterator[Callab
     with local_cluster("--clients=6", "--restart-delay=1h") as cluster, ExitStack() as stack:
         sidecars = (sidecar for sidecar in cluster.sidecars if sidecar["name"].startswith("client"))
 
-        def start() -> Pod:
+        def start(**variables: str) -> Pod:
             sidecar, port = next(sidecars), stack.enter_context(reserved_port())
             injected = {"COTERIE_ENDPOINT": sidecar["api"], "COTERIE_SOCKET": sidecar["socket"]}
             address = dict(zip(ADDRESS_VARIABLES[framework], (HOST, str(port)), strict=True))
 
-            application = subprocess.Popen(COMMANDS[framework], cwd=ROOT, env=shared | injected | address)
+            application = subprocess.Popen(COMMANDS[framework], cwd=ROOT, env=shared | injected | address | variables)
             stack.enter_context(application)
             stack.callback(application.kill)
 

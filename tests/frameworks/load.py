@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from http.client import HTTPException
 from threading import Event, Lock, Semaphore
+from typing import Any
 
 from pod import Pod, wait_until
 
@@ -54,6 +56,22 @@ class Load:
             account, cents = f"account-{self.orders % ACCOUNTS}", self.orders
             self.totals[account] += cents
             return f"/accounts/{account}/orders", {"id": f"order-{self.orders}", "cents": cents}
+
+    def check_books(self, pod: Pod) -> dict[str, Any]:
+        """Waits until each order is booked exactly once, and returns the pod's report."""
+        cents = self.totals.total()
+        report: dict[str, Any] = {}
+
+        def is_booked() -> bool:
+            report.update(json.loads(pod.call("GET", "/report")))
+            return bool(max(report["debit"], report["credit"]) >= cents)
+
+        try:
+            wait_until(is_booked, "all invoices are booked")
+        finally:
+            expected = {"totals": self.totals, "invoices": self.orders, "debit": cents, "credit": cents}
+            assert report == expected, f"{report} is not {expected}"
+        return report
 
     @contextmanager
     def running(self) -> Iterator[None]:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Rolls out the example applications under load: ./test.sh [pytest arguments], such as `-k spring`, `-k node` or `-k fastapi`.
+# Tests the example applications under load: ./test.sh [pytest arguments], such as `-k spring`, `-k node` or `-k fastapi`.
 # COTERIE_BIN: the directory of `coterie` and `coterie-sidecar`. Default: target/debug of this repository.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"

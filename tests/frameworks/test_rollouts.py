@@ -1,6 +1,5 @@
 """Replaces all replicas of each example application under load."""
 
-import json
 import time
 
 from load import Load
@@ -41,17 +40,7 @@ def test_a_rollout_fails_no_request_loses_no_task_and_halves_no_transaction(star
 
     assert load.failures == []
     assert len(load.answered) == 2 * len(old)
-
-    cents, report = load.totals.total(), {}
-
-    def is_booked():
-        report.update(json.loads(new.call("GET", "/report")))
-        return max(report["debit"], report["credit"]) >= cents
-
-    try:
-        wait_until(is_booked, "all invoices are booked")
-    finally:
-        assert report == {"totals": load.totals, "invoices": load.orders, "debit": cents, "credit": cents}
+    report = load.check_books(new)
 
     with capsys.disabled():
         print(f"\n{framework}: {seconds:.0f} s, {load.orders} requests, {len(load.failures)} failed, {report}")
