@@ -21,14 +21,21 @@ pub struct Schedules {
 
 impl Schedules {
     /// Returns whether the schedules are deleted, and each gap between delivered due times is longer than the grace.
-    /// A schedule that returns from a leap of the clock may also end just before the due times that it has served earlier.
+    /// A shorter gap must come from leaps of the clock: the schedule has served its two ends on separate visits.
     pub fn is_drained(&self) -> bool {
         let mut pairs = self.tasks.iter().zip(self.tasks.iter().skip(1));
         !self.is_set
             && pairs.all(|(((first, first_ms), first_tasks), ((next, next_ms), next_tasks))| {
                 let gap_ms = next_ms.saturating_sub(*first_ms);
-                first != next || Some(gap_ms) == period_ms(first) || gap_ms > GRACE_MS || next_tasks < first_tasks
+                let is_regular = first != next || Some(gap_ms) == period_ms(first) || gap_ms > GRACE_MS;
+                is_regular || !self.are_consecutive(first, first_tasks, next_tasks)
             })
+    }
+
+    /// Returns whether a schedule has submitted `next` after `first`, and nothing in between.
+    fn are_consecutive(&self, schedule: &str, first: &BTreeSet<u64>, next: &BTreeSet<u64>) -> bool {
+        let mut all = self.tasks.iter().filter(|((name, _), _)| name == schedule).map(|(_, tasks)| tasks);
+        first < next && !all.any(|tasks| first < tasks && tasks < next)
     }
 }
 
@@ -77,5 +84,6 @@ mod tests {
         assert!(delivered(&[(1_000, 1), (2_000, 2), (7_000, 3)]).is_drained());
         assert!(!delivered(&[(1_000, 1), (3_000, 2)]).is_drained());
         assert!(delivered(&[(3_000, 1), (1_000, 2)]).is_drained());
+        assert!(delivered(&[(90_000, 1), (1_000, 2), (92_000, 3)]).is_drained(), "the clock has leapt there twice");
     }
 }
