@@ -26,6 +26,10 @@ pub struct Budgets {
     pub answers: Budget,
     /// The same for other sidecars.
     pub peer_answers: Budget,
+    /// The tasks and messages that are on their way to applications. A handler that makes calls leaves the next ones unread.
+    pub deliveries: Budget,
+    /// The values of tasks that wait for a local consumer, and recent results. The partition has them too.
+    pub task_copies: Budget,
     /// The events that wait for slow watchers.
     pub events: Budget,
     /// The views of maps that have come from another sidecar, and that a watcher has yet to read.

@@ -180,8 +180,10 @@ impl Capacity {
     }
 }
 
-fn resize(Budgets { requests, answers, peer_answers, events, views, open }: &Budgets, memory: MemoryUsage) {
-    for budget in [requests, answers, peer_answers, views] {
+fn resize(budgets: &Budgets, memory: MemoryUsage) {
+    let Budgets { requests, answers, peer_answers, deliveries, task_copies, events, views, open } = budgets;
+    task_copies.resize(memory.traffic_bytes() / 2);
+    for budget in [requests, answers, peer_answers, deliveries, views] {
         budget.resize(memory.traffic_bytes());
     }
     events.resize(memory.backlog_bytes());

@@ -127,6 +127,12 @@ impl Queue {
         }
     }
 
+    /// Returns the size of the next item, if that is an event.
+    pub(crate) fn next_event_bytes(&self) -> Option<usize> {
+        let inner = self.lock();
+        inner.backlog.next_bytes().filter(|_| inner.view.is_none())
+    }
+
     /// Empties the queue for a resync. Call it under the state's lock.
     pub(crate) fn restart(&self) {
         let mut inner = self.lock();

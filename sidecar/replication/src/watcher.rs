@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_core::command::WatchScope;
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, Primitive, Revision};
+use coterie_env::Budget;
 
 use crate::event_hub::{EventHub, Queue, WatchItem, WatchQueueItem};
 use crate::replica::Replica;
@@ -28,7 +29,17 @@ impl Watcher {
     /// Waits for the next item. Items arrive in order, without gaps or duplicates. Returns `None` once the replica has
     /// stopped or failed. Cancel-safe.
     pub async fn next(&mut self) -> Option<WatchItem> {
+        self.next_within(None).await
+    }
+
+    /// Like [`Watcher::next`], but takes an event only once `budget` has room for it. Until then it can be shed.
+    pub async fn next_within(&mut self, budget: Option<&Budget>) -> Option<WatchItem> {
         loop {
+            if let Some(budget) = budget
+                && let Some(bytes) = self.queue.next_event_bytes()
+            {
+                budget.room_for(bytes).await;
+            }
             if let Some(item) = self.try_next() {
                 return item;
             }

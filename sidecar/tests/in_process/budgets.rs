@@ -8,8 +8,10 @@ use coterie_core::command::{Command, Condition, Envelope, MapOp};
 use coterie_core::machine::Machine;
 use coterie_core::{RequestId, version};
 use coterie_env::{Budgets, Env, FixedMemory};
+use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_proto::v1::map_event::Kind;
 use coterie_proto::v1::maps_client::MapsClient;
+use coterie_proto::v1::tasks_client::TasksClient;
 use coterie_proto::v1::{self, MapEvent};
 use coterie_replication::Partition;
 use coterie_sidecar::{Deadline, Node};
@@ -44,9 +46,13 @@ fn patient<T>(message: T) -> tonic::Request<T> {
     request
 }
 
-async fn connect(port: u16) -> MapsClient<Channel> {
+async fn channel(port: u16) -> Channel {
     let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap();
-    MapsClient::new(endpoint.initial_stream_window_size(1 << 16).connect().await.unwrap())
+    endpoint.initial_stream_window_size(1 << 16).connect().await.unwrap()
+}
+
+async fn connect(port: u16) -> MapsClient<Channel> {
+    MapsClient::new(channel(port).await)
 }
 
 impl Pod {
@@ -172,6 +178,84 @@ async fn a_paused_view_holds_up_no_read_and_a_resync_that_breaks_off_starts_over
     let _also_paused = watch_after(&id).await;
     assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
     assert_eq!(pod.nodes.0.node.context().env().budgets.peer_answers.used() / VALUE_BYTES, 0);
+}
+
+#[tokio::test]
+async fn paused_views_in_parts_hold_up_no_smaller_view() {
+    let pod = Pod::with_values(64).await;
+    let paused = watch(&connect(pod.port).await, "").await.unwrap();
+    let others = [connect(pod.port).await, connect(pod.port).await, connect(pod.port).await];
+    let waiting = tokio::spawn(async move { join_all(others.iter().map(|maps| watch(maps, ""))).await });
+
+    for index in 0..10 {
+        let key = format!("large-{index:03}");
+        assert_eq!(snapshot_keys(&mut watch(&pod.maps, &key).await.unwrap()).await.unwrap(), [key]);
+    }
+    assert!(!waiting.is_finished(), "the paused view has kept its turn");
+    drop(paused);
+}
+
+#[tokio::test]
+async fn the_events_of_many_unread_watches_stay_within_their_budget() {
+    const WATCHES: usize = 100;
+    let pod = Pod::with_values(0).await;
+    let (unread, mut watches) = (connect(pod.port).await, Vec::new());
+    for index in 0..WATCHES {
+        let mut events = watch(&unread, &format!("{index:03}")).await.unwrap();
+        snapshot_keys(&mut events).await.unwrap();
+        watches.push(events);
+    }
+
+    let mut peak = 0;
+    for index in 0..WATCHES {
+        pod.put(&format!("{index:03}"), vec![7; VALUE_BYTES].into()).await;
+        peak = peak.max(pod.budgets.events.used());
+    }
+    assert!((VALUE_BYTES..2 * pod.budgets.events.size()).contains(&peak), "{peak} bytes were charged");
+}
+
+#[tokio::test]
+async fn consumers_that_prefetch_many_times_the_budget_can_read_and_get_every_task() {
+    const CONSUMERS: usize = 20;
+    const CREDIT: usize = 4;
+    let pod = Pod::with_values(1).await;
+    let (group, queue) = (|| "g".to_owned(), || "q".to_owned());
+    let create = v1::CreateGroupRequest { group: group(), ..Default::default() };
+    GroupsClient::new(channel(pod.port).await).create(patient(create)).await.unwrap();
+    let tasks = TasksClient::new(channel(pod.port).await);
+    for number in 0..CONSUMERS * CREDIT {
+        let (value, complete_when) = (vec![number as u8; VALUE_BYTES].into(), v1::CompleteWhen::Accepted.into());
+        let submit = v1::SubmitRequest { group: group(), queue: queue(), value, complete_when, ..Default::default() };
+        tasks.clone().submit(patient(submit)).await.unwrap();
+    }
+
+    let mut consumers = Vec::new();
+    for _ in 0..CONSUMERS {
+        let consume =
+            v1::ConsumeRequest { group: group(), queue: queue(), credit: CREDIT as u32, ..Default::default() };
+        consumers.push(TasksClient::new(channel(pod.port).await).consume(consume).await.unwrap().into_inner());
+    }
+    until(|| !pod.budgets.deliveries.has_room() && !pod.budgets.task_copies.has_room()).await;
+    assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
+    assert!(!pod.budgets.deliveries.is_flooded() && !pod.budgets.task_copies.is_flooded());
+
+    let work = consumers.into_iter().map(async |mut consumer| {
+        let mut numbers = Vec::new();
+        while numbers.len() < CREDIT {
+            let message = tokio::time::timeout(PATIENCE, consumer.message()).await.unwrap().unwrap().unwrap();
+            let Some(v1::consume_response::Kind::Task(v1::Task { task, attempt, value, .. })) = message.kind else {
+                panic!("the consumer has ended")
+            };
+            assert_eq!((value.len(), pod.get_first().await.len()), (VALUE_BYTES, VALUE_BYTES));
+            let ack = v1::AckRequest { group: group(), queue: queue(), task, attempt, ..Default::default() };
+            tasks.clone().ack(patient(ack)).await.unwrap();
+            numbers.push(usize::from(value[0]));
+        }
+        numbers
+    });
+    let mut numbers = join_all(work).await.concat();
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(0..CONSUMERS * CREDIT));
 }
 
 #[tokio::test]

@@ -83,6 +83,8 @@ pub(crate) fn named() -> Vec<Burst> {
         ("puts-http", "put", Http, Prompt, CALLS_MAX, 1, large_values),
         ("watchers-http", "watch/empty", Http, Prompt, 500, 1, one_value),
         ("watchers-http-stalled", "watch/empty", Http, Stalled, 500, 1, one_value),
+        ("maps-stalled", "watch/spread", Stream, Stalled, 150, 64, one_value),
+        ("consumers-stalled", "consume", Grpc, Stalled, 100, 1, large_values),
         ("first-views", "watch", Stream, Prompt, 100, 8, sizes(16 << 10, STATE_BYTES)),
         ("large-replies", "send", Stream, Prompt, 512, 1, one_value),
         ("group-reads-stream", "get_group", Stream, Prompt, CALLS_MAX, 1, sizes(METADATA_BYTES_MAX, 2 << 20)),

@@ -94,6 +94,7 @@ pub(crate) static CALLS: &[Call] = &[
     call("list", "Maps.List", "listEntries", "map=$name limit=$page", &[Fill, Repeat("transact")]),
     call("watch", "Maps.Watch", "watchMap", "map=$name", &[Fill, Repeat("transact")]),
     call("watch/empty", "Maps.Watch", "watchMap", "map=$name", &[Later("put")]),
+    call("watch/spread", "Maps.Watch", "watchMap", "map=$own", &[Later("put/spread")]),
     call("watch/quiet", "Maps.Watch", "watchMap", "map=$name prefix=$own", &[Fill, Repeat("transact")]),
     call("drop_map", "Maps.Drop", "dropMap", "map=$name", &[Fill]),
     call("list_maps", "Maps.ListMaps", "listMaps", "limit=$page", &[Each("put/spread"), Fill]),

@@ -185,10 +185,12 @@ pub const AUDIT_FIELD_BYTES_MAX: usize = 1_024;
 pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of the entries in one chunk of a view between sidecars. Only a chunk of one may exceed it.
 pub const VIEW_CHUNK_BYTES_MAX: usize = 256 * 1024;
-/// The views that a sidecar passes on in parts at once. Each counts that share of the budget for views, for its stream's
-/// window and the parts on their way.
-pub const PACED_VIEWS_MAX: usize = 4;
-/// How long such a view waits for its watcher to read the next part. The replica keeps the view's entries meanwhile.
+/// What a view that has waited for its turn reserves. For a view in parts, that is its stream's window and the parts on
+/// their way.
+pub const PACED_VIEW_BYTES: usize = 2 * 1024 * 1024;
+/// One connection's part of a member's budget for views.
+pub const CALLER_VIEWS_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How long a view in parts waits for its watcher to read the next part. The replica keeps the view's entries meanwhile.
 pub const PACED_VIEW_IDLE_MS_MAX: u64 = 30_000;
 /// Watches of maps that a sidecar opens at once at other members. Those of groups, locks and queues have as many turns of
 /// their own.
@@ -197,6 +199,8 @@ pub const WATCH_OPENS_MAX: usize = 64;
 pub const STALLED_READER_MS: u64 = 2_000;
 /// The memory that an application's connection counts, with its buffers in the kernel.
 pub const CONNECTION_BYTES: usize = 48 * 1024;
+/// What an HTTP/1 connection buffers in each direction, which is also the limit of a request's headers.
+pub const HTTP_1_BUFFER_BYTES: usize = 16 * 1024;
 /// The memory that a stream of operations counts, which is mostly its window.
 pub const OPERATIONS_STREAM_BYTES: usize = 256 * 1024;
 /// The memory that a watch, a wait or another open call of an application counts.

@@ -31,6 +31,8 @@ tokio::task_local! {
 pub enum OnStall {
     /// It stays, because its end would end a claim whose time has not passed.
     Keep,
+    /// It stays for the same reason, and counts as a delivery. Its reader may be waiting for an answer.
+    KeepDelivering,
     /// It ends if its memory is needed. The caller can ask again, or resume.
     Evict,
 }

@@ -22,7 +22,7 @@ use crate::base::retry::random_between;
 use crate::base::session_state::SessionState;
 use crate::routing::router::Router;
 pub use crate::routing::watch_sources::frames::PeerWatchFrame;
-use crate::routing::watch_sources::inbox::{SourceEnd, SourceUpdate};
+use crate::routing::watch_sources::inbox::{SourceEnd, SourceUpdate, ViewTurn};
 use crate::routing::watch_sources::remote::{Subscription, WatchSubject};
 use crate::routing::watch_sources::replica::{ReplicaUpdate, ReplicaWatch, ReplicaWatches, check_exists};
 pub use crate::routing::watch_sources::view_rest::ViewRest;
@@ -111,9 +111,10 @@ pub struct Watch {
     backoff_ms: u64,
     /// When the view counts as stale, unless a replica has accepted the watch by then.
     stale_at: Option<Instant>,
-    /// Whether the next view must come in parts.
-    is_view_large: bool,
+    /// What the next view must wait for.
+    view_turn: Option<ViewTurn>,
     outlasts_denials: bool,
+    paces_events: bool,
     /// The denial that has ended the watch.
     denial: Option<Box<Rejection>>,
 }
@@ -175,8 +176,9 @@ impl Router {
             connected_at: Instant::now(),
             backoff_ms: BACKOFF_MS_MIN,
             stale_at: None,
-            is_view_large: false,
+            view_turn: None,
             outlasts_denials: false,
+            paces_events: false,
             denial: None,
         }
     }
@@ -196,6 +198,11 @@ impl Watch {
     /// Makes the watch keep trying while it is denied. The watch of a claim must last as long as the claim's session.
     pub fn outlasting_denials(self) -> Self {
         Self { outlasts_denials: true, ..self }
+    }
+
+    /// Makes each event wait until the budget for answers has room for it. It waits in its backlog, which can be shed.
+    pub fn pacing_events(self) -> Self {
+        Self { paces_events: true, ..self }
     }
 
     /// Returns the denial that has ended the watch, if one has.
@@ -254,8 +261,8 @@ impl Watch {
                 SourceUpdate::Ended(SourceEnd::Overflowed) => {
                     (self.gap, self.source) = (GapReport::Resync, WatchSource::None(None));
                 }
-                SourceUpdate::Ended(SourceEnd::LargeView) => {
-                    (self.is_view_large, self.source) = (true, WatchSource::None(None));
+                SourceUpdate::Ended(SourceEnd::ViewMustWait(turn)) => {
+                    (self.view_turn, self.source) = (Some(turn), WatchSource::None(None));
                     if self.after.is_some() {
                         self.gap = GapReport::Resync;
                     }
@@ -282,7 +289,7 @@ impl Watch {
 
     /// Returns whether the watch waits for the memory to receive its view.
     pub fn awaits_room(&self) -> bool {
-        self.is_view_large
+        self.view_turn.is_some()
     }
 
     /// Moves a watch of the whole to the partition's leader, unless it reads a local replica. It loses no event.
@@ -298,13 +305,14 @@ impl Watch {
         loop {
             match &mut self.source {
                 WatchSource::Local(watch) => {
-                    return match watch.next().await {
+                    let pace = self.paces_events.then_some(&self.router.0.env.budgets.answers);
+                    return match watch.next(pace).await {
                         Some(ReplicaUpdate::Item(item)) => SourceUpdate::Item(item),
                         Some(ReplicaUpdate::Staleness(stale_ms)) => SourceUpdate::Stale(stale_ms > STALE_MS),
                         None => SourceUpdate::Ended(SourceEnd::Disconnected),
                     };
                 }
-                WatchSource::Remote(subscription) => return subscription.next().await,
+                WatchSource::Remote(subscription) => return subscription.next(self.paces_events).await,
                 WatchSource::None(Some(at)) => sleep_until(*at).await,
                 WatchSource::None(None) => {}
             }
@@ -321,7 +329,7 @@ impl Watch {
 
     /// Moves the position past an item. Turns the first view after a gap into a resync.
     fn advance(&mut self, item: WatchItem) -> WatchUpdate {
-        self.is_view_large = false;
+        self.view_turn = None;
         match &item {
             WatchItem::Snapshot(view) | WatchItem::Resync(Some(view)) => self.after = Some(view.resume_after()),
             WatchItem::Event(event) => self.after = Some(event.id),
@@ -413,11 +421,7 @@ impl Watch {
             generation: self.generation,
             fork_id: router.peers.fork().wire_id(),
         };
-        let is_paced = self.is_view_large && after.is_none();
-        router
-            .remote_watches
-            .subscribe(subject, after, is_paced)
-            .map(WatchSource::Remote)
-            .ok_or(SourceEnd::Disconnected)
+        let turn = self.view_turn.filter(|_| after.is_none());
+        router.remote_watches.subscribe(subject, after, turn).map(WatchSource::Remote).ok_or(SourceEnd::Disconnected)
     }
 }

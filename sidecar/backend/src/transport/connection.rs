@@ -9,7 +9,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use coterie_core::certificate::CertificateSubject;
-use coterie_core::limits::VALUE_BYTES_MAX;
 use coterie_core::tenancy::ClientIdentity;
 use coterie_env::{Budget, Budgets, Env, Listener};
 use rustls::pki_types::CertificateDer;
@@ -252,7 +251,7 @@ async fn handshake(
     let caller = |roles: Roles, certificate| {
         takes_turns.store(!roles.member, Ordering::Relaxed);
         let answers = budgets.peer_answers.part(limits::CALLER_ANSWERS_BYTES_MAX);
-        let views = budgets.views.part(limits::PACED_VIEWS_MAX * VALUE_BYTES_MAX);
+        let views = budgets.views.part(limits::CALLER_VIEWS_BYTES_MAX);
         let watches = budgets.open.part(limits::ASSURED_WATCHES * limits::SERVED_WATCH_BYTES);
         Caller {
             roles,

@@ -57,6 +57,11 @@ impl Backlog {
         self.bytes
     }
 
+    /// Returns the size of the oldest event.
+    pub fn next_bytes(&self) -> Option<usize> {
+        self.events.front().map(|event| event.bytes)
+    }
+
     pub(super) fn oldest(&self) -> Option<EventId> {
         self.events.front().map(|event| event.id)
     }

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::response::Response;
-use coterie_env::Budget;
+use coterie_env::Budgets;
 use coterie_env::budget::SMALL_BYTES;
 use tower::ServiceExt as _;
 
@@ -23,18 +23,23 @@ pub struct Gate {
     routes: Router,
     origins: Option<Arc<OriginPolicy>>,
     token: Option<Token>,
-    meter: Meter,
+    answers: Meter,
+    deliveries: Meter,
 }
 
 impl Gate {
     /// Returns a gate that lets every request pass.
     pub fn open(routes: Router) -> Self {
-        Self { routes, origins: None, token: None, meter: Meter::default() }
+        Self { routes, origins: None, token: None, answers: Meter::default(), deliveries: Meter::default() }
     }
 
-    /// Charges the responses to a budget.
-    pub(super) fn with_budget(self, answers: Budget) -> Self {
-        Self { meter: Meter::new(answers), ..self }
+    /// Charges the responses to their budgets.
+    pub(super) fn with_budgets(self, budgets: &Budgets) -> Self {
+        Self {
+            answers: Meter::new(budgets.answers.clone()),
+            deliveries: Meter::new(budgets.deliveries.clone()),
+            ..self
+        }
     }
 
     pub(super) fn with_token(self, token: Option<&str>) -> Self {
@@ -58,7 +63,7 @@ impl Gate {
             Some(response) => response,
             None => {
                 let Ok(response) = self.routes.oneshot(request).await;
-                error::annotate_tonic_error(metered(response, &self.meter))
+                error::annotate_tonic_error(metered(response, &self.answers, &self.deliveries))
             }
         };
         if let Some(cors) = cors {
@@ -69,10 +74,13 @@ impl Gate {
 }
 
 /// Meters a stream, which names what may happen if it stalls, and a large answer.
-fn metered(response: Response, meter: &Meter) -> Response {
+fn metered(response: Response, answers: &Meter, deliveries: &Meter) -> Response {
     let is_large = || response.body().size_hint().lower() > SMALL_BYTES as u64;
     match response.extensions().get().copied().or_else(|| is_large().then_some(OnStall::Evict)) {
-        Some(on_stall) => response.map(|body| Body::new(meter.body(body, on_stall))),
+        Some(on_stall) => {
+            let meter = if on_stall == OnStall::KeepDelivering { deliveries } else { answers };
+            response.map(|body| Body::new(meter.body(body, on_stall)))
+        }
         None => response,
     }
 }

@@ -163,7 +163,7 @@ static TASKS: &[Method] = &[
     method!(Submit(SubmitRequest) -> TaskState = submit),
     method!(SubmitInSequence(SubmitRequest) -> TaskState = submit),
     method!(Wait(WaitTaskRequest) -> TaskState = wait_task),
-    method!(Consume(ConsumeRequest) -> stream ConsumeResponse = consume, Keep),
+    method!(Consume(ConsumeRequest) -> stream ConsumeResponse = consume, KeepDelivering),
     method!(Start(StartRequest) -> StartResponse = start_task),
     method!(Heartbeat(HeartbeatRequest) -> HeartbeatResponse = heartbeat),
     method!(Ack(AckRequest) -> SettleResponse = ack),
@@ -189,7 +189,7 @@ static TASKS: &[Method] = &[
 static MESSAGES: &[Method] = &[
     method!(Send(SendRequest) -> SendResponse = send),
     method!(SendToOwner(SendToOwnerRequest) -> SendResponse = send_to_owner),
-    method!(Receive(ReceiveRequest) -> stream ReceiveResponse = receive, Keep),
+    method!(Receive(ReceiveRequest) -> stream ReceiveResponse = receive, KeepDelivering),
     method!(Reply(ReplyRequest) -> ReplyResponse = reply),
 ];
 

@@ -1,7 +1,7 @@
 //! The feed of a map's events.
 //!
-//! A view is sent in chunks, each built when the reader is ready for it. The feed holds one chunk or event, and otherwise only
-//! data that it shares with the map. A large message waits until the budget for answers has room for its encoding.
+//! An event is taken from its backlog, and a chunk of a view is built, only when the reader is ready and the budget for answers
+//! has room. So a feed that waits holds nothing that is not counted.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use bytes::Bytes;
 use coterie_core::command::{Entry, Event, EventKind, MapEvent, MapView};
 use coterie_core::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use coterie_core::{EventId, Revision};
-use coterie_env::Budget;
+use coterie_env::budget::SMALL_BYTES;
+use coterie_env::{Budget, Charge};
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::v1;
 use coterie_proto::v1::map_event::Kind;
@@ -36,6 +37,8 @@ pub struct MapFeed {
     sending: Option<ViewInProgress>,
     /// The remaining messages of a transaction, or of entries that ended together.
     parts: std::vec::IntoIter<v1::MapEvent>,
+    /// Counts them as answers.
+    parts_charge: Charge,
     /// A connection state to report after the view.
     state: Option<SessionState>,
     is_finished: bool,
@@ -54,13 +57,14 @@ impl MapFeed {
     /// Creates a feed of the keys that start with `prefix`, for a reader that has seen every event up to `at`.
     pub fn new(watch: Watch, prefix: String, at: Option<EventId>, answers: Budget) -> Self {
         let lineage = watch.lineage();
-        let items = stream::unfold(watch, |mut watch| async move {
+        let items = stream::unfold(watch.pacing_events(), |mut watch| async move {
             let update = watch.next().await?.entries()?;
             let rest = if matches!(update, WatchUpdate::Event(_)) { None } else { watch.take_view_rest() };
             Some(((update, rest), watch))
         });
         Self {
             items: items.boxed(),
+            parts_charge: answers.charge(0),
             answers,
             lineage,
             prefix,
@@ -87,9 +91,7 @@ impl MapFeed {
     /// Turns the feed into a stream, which holds `permit` until it is dropped.
     pub fn into_stream(self, permit: WatchPermit) -> BoxStream<'static, MapMessage> {
         stream::unfold((Box::new(self), permit), |(mut feed, permit)| async move {
-            let message = feed.next().await?;
-            feed.answers.room_for(message.bytes()).await;
-            Some((message, (feed, permit)))
+            Some((feed.next().await?, (feed, permit)))
         })
         .boxed()
     }
@@ -104,8 +106,13 @@ impl MapFeed {
                 view.entries = Default::default();
                 view.entries = rest.next().await?;
             }
-            if let Some(chunk) = self.parts.next().or_else(|| self.next_chunk()) {
-                return Some(MapMessage::Private(chunk));
+            if let Some(part) = self.parts.next() {
+                self.parts_charge.resize(self.parts_charge.bytes() - part.encoded_len());
+                return Some(MapMessage::Private(part));
+            }
+            if self.sending.is_some() {
+                self.answers.room_for(self.least_chunk_bytes()).await;
+                return self.next_chunk().map(MapMessage::Private);
             }
             if let Some(state) = self.state.take() {
                 return Some(MapMessage::Private(connection(state)));
@@ -173,6 +180,7 @@ impl MapFeed {
         if let Some(last) = parts.last_mut() {
             (last.id, last.more) = (self.lineage.id(id), false);
         }
+        self.parts_charge.resize(parts.iter().map(v1::MapEvent::encoded_len).sum());
         self.parts = parts.into_iter();
     }
 
@@ -183,6 +191,18 @@ impl MapFeed {
             self.at = Some(position);
             self.sending = Some(ViewInProgress { view, rest, after: String::new(), kind });
         }
+    }
+
+    /// Returns the size of the next chunk, counted only until it is known to be large.
+    fn least_chunk_bytes(&self) -> usize {
+        let mut bytes = 0;
+        for (key, entry) in self.sending.iter().flat_map(|it| it.view.entries.range(&self.prefix, &it.after)) {
+            bytes += key.len() + entry.value.len();
+            if bytes > SMALL_BYTES {
+                break;
+            }
+        }
+        bytes
     }
 
     /// Returns the view's next chunk. Only the last has the view's event ID, so a reader that stops earlier starts over.
@@ -224,13 +244,6 @@ pub enum MapMessage {
 }
 
 impl MapMessage {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Shared(event, _) => event.memory_bytes(),
-            Self::Private(event) => event.encoded_len(),
-        }
-    }
-
     /// Encodes the API message. An event is encoded once for all feeds, since a replica has only one lineage.
     pub fn encode(self, encoding: Encoding, encode: fn(&v1::MapEvent) -> Bytes) -> Bytes {
         match self {

@@ -84,7 +84,7 @@ pub fn serve(
     let policy = OriginPolicy { hosts, origins, counters: counters.clone() };
     let ops = Ops::new(backend, counters.clone());
     let gate = Gate::open(grpc::add(http::router(ops.clone()), &ops)).with_token(token);
-    let gate = gate.with_budget(env.budgets.answers.clone());
+    let gate = gate.with_budgets(&env.budgets);
 
     serve::tcp(&env, listeners, Callers::Applications, &gate.clone().with_origins(policy), shutdown);
     if let Some(path) = socket {

@@ -21,7 +21,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::gate::Gate;
 use crate::base::descriptors::Callers;
 use crate::base::limits::{
-    BACKOFF_MS_MAX, CONNECTION_BYTES, CONNECTION_END_MS_MAX, CONNECTIONS_MAX, OPERATIONS_STREAM_BYTES,
+    BACKOFF_MS_MAX, CONNECTION_BYTES, CONNECTION_END_MS_MAX, CONNECTIONS_MAX, HTTP_1_BUFFER_BYTES,
+    OPERATIONS_STREAM_BYTES,
 };
 use crate::base::metering::evicting;
 use crate::base::shutdown::Shutdown;
@@ -32,8 +33,6 @@ const SOCKET_MODE: u32 = 0o666;
 /// h2 closes a connection that has more than one small unread DATA frame for this many bytes of its window.
 const WINDOW_BYTES_PER_STREAM: u32 = 512;
 
-/// What an HTTP/1 connection buffers in each direction, which is also the limit of a request's headers.
-const HTTP_1_BUFFER_BYTES: usize = 16 * 1024;
 /// What a crowded connection's socket holds for a reader that has stopped. The kernel charges that to the sidecar, and
 /// would take 200 KiB for a Unix socket, and megabytes for TCP.
 const UNSENT_BYTES: u32 = 16 * 1024;

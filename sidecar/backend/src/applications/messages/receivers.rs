@@ -85,10 +85,16 @@ impl MessageStream {
     /// Returns the next message, or `None` once the membership has ended or another receiver has taken the address.
     pub async fn next(&mut self) -> Option<Message> {
         loop {
+            let due = async {
+                let id = self.queue.recv().await?;
+                let bytes = self.messages.state().waiting.get(&id).and_then(|it| Some(it.value.as_ref()?.0.len()));
+                self.messages.0.parts.env.budgets.deliveries.room_for(bytes.unwrap_or(0)).await;
+                Some(id)
+            };
             let id = tokio::select! {
                 biased;
                 _ = self.ended.wait_for(Option::is_some) => return None,
-                id = self.queue.recv() => id?,
+                id = due => id?,
             };
             if let Some(message) = self.read(id) {
                 return Some(message);

@@ -1,52 +1,69 @@
 //! Registers a consumer, and ends it with its stream.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use coterie_core::command::{QueueOp, Reply};
-use coterie_core::{ConsumerId, ErrorCode, MemberId, PartitionId, Rejection, Revision, version};
-use coterie_env::Clock;
+use coterie_core::command::{Delivery, QueueOp, Reply};
+use coterie_core::{ConsumerId, ErrorCode, MemberId, PartitionId, Rejection, Revision, TaskId, version};
+use coterie_env::Charge;
+use coterie_env::budget::SMALL_BYTES;
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
 use uuid::Uuid;
 
-use super::feed::LocalConsumer;
+use super::feed::{LocalConsumer, QueuedTask};
 use super::reports::Departure;
-use super::{DeliveredTask, QueueAddress, Tasks};
+use super::{DeliveredTask, Inner, QueueAddress, Tasks};
 use crate::applications::liveness::{Liveness, worker_tolerance_ms};
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome};
 use crate::applications::sessions::client::shutting_down;
 use crate::applications::sessions::{HeldClaim, Session};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
+use crate::base::retry::Backoff;
+
+/// How often a consumer that is at work looks for room for its next task.
+const PREFETCH_RETRY: Duration = Duration::from_millis(20);
 
 /// A consumer. It lasts as long as its stream.
 pub struct Consumer {
     /// The tasks delivered to it.
-    pub tasks: mpsc::UnboundedReceiver<DeliveredTask>,
-    /// The task that waits for a keep-alive.
-    held_back: Option<DeliveredTask>,
-    clock: Arc<dyn Clock>,
+    pub tasks: mpsc::UnboundedReceiver<QueuedTask>,
+    /// The task that waits for room or for a keep-alive.
+    held_back: Option<QueuedTask>,
     session: Session,
-    _guard: ConsumerGuard,
+    guard: ConsumerGuard,
     _silence_watch: Option<DropGuard>,
 }
 
 impl Consumer {
     /// Returns the next task, or `None` once the session is lost, the queue is gone or the application was silent.
     ///
-    /// Past the session's deadline, a task waits for a keep-alive, because another consumer may have run it by then.
+    /// A task waits until the budget for deliveries has room. Past the session's deadline it also waits for a keep-alive,
+    /// because another consumer may have run it by then.
     pub async fn next(&mut self) -> Option<DeliveredTask> {
+        let Self { tasks, held_back, session, guard, _silence_watch: _ } = self;
         let delivery = async {
-            if self.held_back.is_none() {
-                self.held_back = Some(self.tasks.recv().await?);
-            }
-            self.session.status().wait_for(|status| status.valid_until_ms > self.clock.monotonic_ms()).await.ok()?;
+            let _room = loop {
+                if held_back.is_none() {
+                    *held_back = Some(tasks.recv().await?);
+                }
+                let queued = held_back.as_mut()?;
+                let room = guard.reserve(queued.value_bytes, tasks).await;
+                if queued.copy.is_some() || Box::pin(guard.read_value(&mut queued.task.0)).await {
+                    break room;
+                }
+                *held_back = None;
+            };
+
+            let clock = &guard.tasks.0.env.clock;
+            session.status().wait_for(|status| status.valid_until_ms > clock.monotonic_ms()).await.ok()?;
             // The tasks of an ended consumer go to others.
-            self.held_back.take().filter(|_| !self.tasks.is_closed())
+            held_back.take().filter(|_| !tasks.is_closed()).map(|queued| queued.task)
         };
         tokio::select! {
             biased;
-            _ = self.session.lost() => None,
+            _ = session.lost() => None,
             delivery = delivery => delivery,
         }
     }
@@ -59,6 +76,48 @@ struct ConsumerGuard {
     consumer: ConsumerId,
     tag: Option<Uuid>,
     _held: HeldClaim,
+}
+
+impl ConsumerGuard {
+    /// Waits for room for the consumer's next task, which `behind` follow.
+    ///
+    /// A consumer that is at work may leave the task unread until it is done. So it leaves room for the idle ones, on
+    /// whose tasks its work may depend.
+    async fn reserve(&self, bytes: usize, behind: &mpsc::UnboundedReceiver<QueuedTask>) -> Charge {
+        let deliveries = &self.tasks.0.env.budgets.deliveries;
+        let eighths = if bytes > SMALL_BYTES { 4 } else { 7 };
+        while !deliveries.is_below_eighths(eighths) && self.open_count() > behind.len() + 1 {
+            Box::pin(tokio::time::sleep(PREFETCH_RETRY)).await;
+        }
+        deliveries.room_for(bytes).await;
+        deliveries.charge(bytes)
+    }
+
+    fn open_count(&self) -> usize {
+        let feeds = self.tasks.feeds();
+        feeds
+            .get(&self.address)
+            .and_then(|feed| feed.consumers.get(&self.consumer))
+            .map_or(0, LocalConsumer::open_count)
+    }
+
+    /// Reads a value for which there was no room. Returns false if the consumer no longer holds that attempt.
+    async fn read_value(&self, delivery: &mut Delivery) -> bool {
+        let (Inner { env, stopping, .. }, mut backoff) = (&*self.tasks.0, Backoff::default());
+        let before = TaskId(delivery.task.0 - 1);
+        while !stopping.is_cancelled() {
+            match self.tasks.read_held(&self.address, self.consumer, before, Deadline::for_request(env)).await {
+                Ok(held) => {
+                    let first = held.and_then(|(_, held)| held.into_iter().next()).map(|(first, _)| first);
+                    let same = first.filter(|first| (first.task, first.attempt) == (delivery.task, delivery.attempt));
+                    return same.map(|same| delivery.value = same.value).is_some();
+                }
+                Err(rejection) => tracing::debug!(queue = %self.address.queue, %rejection, "read of a task failed"),
+            }
+            backoff.wait(stopping).await;
+        }
+        false
+    }
 }
 
 impl Drop for ConsumerGuard {
@@ -141,15 +200,7 @@ impl Tasks {
 
             match self.set_first_credit(&guard, credit, deadline).await {
                 Ok(()) => {
-                    let (held_back, clock) = (None, Arc::clone(&self.0.env.clock));
-                    return Ok(Consumer {
-                        tasks,
-                        held_back,
-                        clock,
-                        session,
-                        _guard: guard,
-                        _silence_watch: silence_watch,
-                    });
+                    return Ok(Consumer { tasks, held_back: None, session, guard, _silence_watch: silence_watch });
                 }
                 // The session ended between the two writes.
                 Err(rejection) if rejection.code == ErrorCode::ConsumerUnknown && !deadline.passed(&self.0.env) => {}

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use coterie_core::command::{Delivery, DeliveryDetails, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
+use coterie_env::budget::SMALL_BYTES;
+use coterie_env::{Budget, Charge};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -19,8 +21,30 @@ use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOME_AGE_MS_MAX, FEED_OUTCOME
 /// A delivery with its details.
 pub type DeliveredTask = (Delivery, DeliveryDetails);
 
+/// What a feed stores for a result, besides its reply.
+const RESULT_OVERHEAD_BYTES: usize = 96;
+
+/// A delivery that waits for its consumer's stream.
+#[derive(Debug)]
+pub struct QueuedTask {
+    pub(super) task: DeliveredTask,
+    pub(super) value_bytes: usize,
+    /// `None` if there was no room for the value, which must then be read again.
+    pub(super) copy: Option<Charge>,
+}
+
+impl QueuedTask {
+    fn new(mut delivery: Delivery, details: DeliveryDetails, copies: &Budget) -> Self {
+        let value_bytes = delivery.value.len();
+        let fits = if value_bytes > SMALL_BYTES { copies.has_room() } else { value_bytes == 0 || !copies.is_flooded() };
+        if !fits {
+            delivery.value = Default::default();
+        }
+        Self { task: (delivery, details), value_bytes, copy: fits.then(|| copies.charge(value_bytes)) }
+    }
+}
+
 /// The users of one queue's watch.
-#[derive(Default)]
 pub(super) struct QueueFeed {
     pub(super) consumers: BTreeMap<ConsumerId, LocalConsumer>,
     pub(super) waiting: BTreeMap<TaskId, Vec<oneshot::Sender<TaskResult>>>,
@@ -30,6 +54,10 @@ pub(super) struct QueueFeed {
     results: BTreeMap<TaskId, TaskResult>,
     /// The size of `results`.
     result_bytes: usize,
+    /// Counts `results` against `copies`.
+    results_charge: Charge,
+    /// What all feeds of the sidecar share for values and results.
+    copies: Budget,
     /// For tasks after this one, `results` has every result so far.
     pub(super) complete_after: TaskId,
     /// No delivery of a later revision was passed to a consumer.
@@ -40,7 +68,7 @@ pub(super) struct QueueFeed {
 
 /// A consumer on this sidecar.
 pub(super) struct LocalConsumer {
-    sender: mpsc::UnboundedSender<DeliveredTask>,
+    sender: mpsc::UnboundedSender<QueuedTask>,
     pub(super) session: watch::Receiver<SessionStatus>,
     pub(super) tag: Option<Uuid>,
     /// The tasks that it holds or settled recently, so that none is delivered twice after a gap.
@@ -67,7 +95,7 @@ pub(super) struct DeliveredAttempt {
 
 impl LocalConsumer {
     pub(super) fn new(
-        sender: mpsc::UnboundedSender<DeliveredTask>,
+        sender: mpsc::UnboundedSender<QueuedTask>,
         session: watch::Receiver<SessionStatus>,
         tag: Option<Uuid>,
     ) -> Self {
@@ -103,7 +131,7 @@ impl LocalConsumer {
         liveness.confirm_for(until_ms.saturating_sub(now_ms))
     }
 
-    pub(super) fn deliver(&mut self, delivery: Delivery, details: DeliveryDetails) {
+    pub(super) fn deliver(&mut self, delivery: Delivery, details: DeliveryDetails, copies: &Budget) {
         if let Some(liveness) = self.liveness.as_ref().filter(|_| self.open_count() == 0) {
             liveness.restart();
         }
@@ -124,7 +152,7 @@ impl LocalConsumer {
             self.delivered.remove(&task);
         }
         // If the stream has ended, its guard disconnects the consumer.
-        let _ = self.sender.send((delivery, details));
+        let _ = self.sender.send(QueuedTask::new(delivery, details, copies));
     }
 
     /// Returns the attempt if it is the latest one delivered for the task.
@@ -154,16 +182,26 @@ impl LocalConsumer {
 
 impl QueueFeed {
     /// Creates a feed that sees every event from `revision` on.
-    pub(super) fn after(revision: Revision) -> Self {
-        let complete_after = TaskId(TaskId::from_revision(revision).0.saturating_sub(1));
-        Self { complete_after, used: true, ..Self::default() }
+    pub(super) fn after(revision: Revision, copies: &Budget) -> Self {
+        Self {
+            consumers: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            ended: VecDeque::new(),
+            results: BTreeMap::new(),
+            result_bytes: 0,
+            results_charge: copies.charge(0),
+            copies: copies.clone(),
+            complete_after: TaskId(TaskId::from_revision(revision).0.saturating_sub(1)),
+            delivered_through: Revision::default(),
+            used: true,
+        }
     }
 
     pub(super) fn deliver(&mut self, revision: Revision, delivery: &Delivery, details: DeliveryDetails) {
         self.delivered_through = self.delivered_through.max(revision);
         // Other sidecars deliver to their own consumers.
         if let Some(consumer) = self.consumers.get_mut(&delivery.consumer) {
-            consumer.deliver(delivery.clone(), details);
+            consumer.deliver(delivery.clone(), details, &self.copies);
         }
     }
 
@@ -178,11 +216,19 @@ impl QueueFeed {
             Some(before) => self.result_bytes -= before.bytes(),
             None => self.ended.push_back((task, now_ms)),
         }
+        self.charge_results();
+
+        // Results leave half of the budget to the values of tasks.
         while self.ended.len() > FEED_OUTCOMES_KEPT
             || (self.result_bytes > FEED_OUTCOMES_BYTES_MAX && self.ended.len() > 1)
+            || (!self.copies.is_below_eighths(4) && self.results_charge.bytes() > SMALL_BYTES)
         {
             self.drop_oldest_result();
         }
+    }
+
+    fn charge_results(&mut self) {
+        self.results_charge.resize(self.result_bytes + self.ended.len() * RESULT_OVERHEAD_BYTES);
     }
 
     /// Drops the results that only the partition needs to know. Small allocations that live long would keep the memory
@@ -198,6 +244,7 @@ impl QueueFeed {
         let Some((task, _)) = self.ended.pop_front() else { return };
         self.result_bytes -= self.results.remove(&task).as_ref().map_or(0, TaskResult::bytes);
         self.complete_after = self.complete_after.max(task);
+        self.charge_results();
     }
 
     /// Returns a task's result if it is recent. A failed task may have been redriven since.
@@ -224,7 +271,8 @@ mod tests {
 
     #[test]
     fn a_feed_keeps_recent_results_and_knows_which_it_missed() {
-        let (mut feed, task) = (QueueFeed::after(Revision(5)), |revision| TaskId::from_revision(Revision(revision)));
+        let (mut feed, task) =
+            (QueueFeed::after(Revision(5), &Budget::default()), |revision| TaskId::from_revision(Revision(revision)));
         assert!(feed.complete_after < task(5), "the feed sees the result of the task that started it");
         for revision in 6..=6 + FEED_OUTCOMES_KEPT as u64 {
             feed.record_result(task(revision), TaskResult::Done(None), 0);
@@ -242,17 +290,17 @@ mod tests {
             feed.deliver(Revision(20_001), &delivery(attempt), DeliveryDetails::default());
         }
         assert_eq!(
-            (tasks.try_recv(), tasks.try_recv()),
+            (tasks.try_recv().map(|it| it.task), tasks.try_recv().map(|it| it.task)),
             (Ok((delivery(1), DeliveryDetails::default())), Ok((delivery(2), DeliveryDetails::default()))),
             "each attempt once"
         );
-        assert_eq!(tasks.try_recv(), Err(mpsc::error::TryRecvError::Empty));
+        assert!(tasks.is_empty());
     }
 
     #[test]
     fn a_feed_drops_a_result_after_the_longest_deadline_and_knows_that_it_lacks_it() {
         let (old, recent) = (TaskId::from_revision(Revision(6)), TaskId::from_revision(Revision(7)));
-        let mut feed = QueueFeed::after(Revision(5));
+        let mut feed = QueueFeed::after(Revision(5), &Budget::default());
         feed.record_result(old, TaskResult::Done(None), 0);
         feed.record_result(recent, TaskResult::Done(None), 1);
 
@@ -260,6 +308,21 @@ mod tests {
 
         assert_eq!((feed.result_of(old), feed.result_of(recent)), (None, Some(TaskResult::Done(None))));
         assert_eq!(feed.complete_after, old);
+    }
+
+    #[test]
+    fn the_large_results_of_many_feeds_stay_within_one_budget() {
+        let (copies, task) = (Budget::new(4 << 20), TaskId::from_revision(Revision(6)));
+        let feeds = [(); 20].map(|()| {
+            let mut feed = QueueFeed::after(Revision(5), &copies);
+            feed.record_result(task, TaskResult::Done(Some(vec![0; 1_000_000].into())), 0);
+            feed
+        });
+
+        assert_eq!(feeds.iter().filter(|feed| feed.result_of(task).is_some()).count(), 2);
+        assert_eq!(feeds[19].complete_after, task, "its producer reads the partition");
+        drop(feeds);
+        assert_eq!(copies.used(), 0);
     }
 
     #[test]
@@ -274,16 +337,16 @@ mod tests {
             value: "a".into(),
             sequence: None,
         };
-        consumer.deliver(delivery(1), DeliveryDetails::default());
+        consumer.deliver(delivery(1), DeliveryDetails::default(), &Budget::default());
         for task in 2..DELIVERIES_KEPT as u64 * 2 {
-            consumer.deliver(delivery(task), DeliveryDetails::default());
+            consumer.deliver(delivery(task), DeliveryDetails::default(), &Budget::default());
             consumer.settle(TaskId(task), 1);
         }
         assert!(consumer.delivered.len() <= DELIVERIES_KEPT && consumer.attempt_mut(TaskId(1), 1).is_some());
         while tasks.try_recv().is_ok() {}
-        consumer.deliver(delivery(1), DeliveryDetails::default());
+        consumer.deliver(delivery(1), DeliveryDetails::default(), &Budget::default());
         assert!(tasks.try_recv().is_err(), "a held task is not delivered twice");
-        consumer.deliver(Delivery { attempt: 2, ..delivery(1) }, DeliveryDetails::default());
+        consumer.deliver(Delivery { attempt: 2, ..delivery(1) }, DeliveryDetails::default(), &Budget::default());
         consumer.settle(TaskId(1), 1);
         assert!(tasks.try_recv().is_ok() && !consumer.settled.contains(&TaskId(1)), "the second attempt stays open");
     }

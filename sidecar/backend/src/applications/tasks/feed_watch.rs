@@ -7,7 +7,7 @@ use coterie_core::{ConsumerId, ErrorCode, EventId, Rejection, Revision, TaskId};
 use coterie_replication::ReadKind;
 
 use super::feed::QueueFeed;
-use super::{QueueAddress, Tasks};
+use super::{DeliveredTask, QueueAddress, Tasks};
 use crate::base::deadline::Deadline;
 use crate::base::limits::FEED_LINGER_MS;
 use crate::base::retry::Backoff;
@@ -35,7 +35,8 @@ impl Tasks {
             feed.used = true;
             return change(feed);
         }
-        let changed = change(feeds.entry(address.clone()).or_insert_with(|| QueueFeed::after(revision)));
+        let feed = QueueFeed::after(revision, &self.0.env.budgets.task_copies);
+        let changed = change(feeds.entry(address.clone()).or_insert(feed));
         drop(feeds);
         let (tasks, address) = (self.clone(), address.clone());
         self.spawn("queue-feed", async move { tasks.run_feed(address, revision).await });
@@ -154,21 +155,35 @@ impl Tasks {
         let deadline = Deadline::for_request(&self.0.env);
         let mut after = TaskId(0);
         loop {
-            let query = Query::HeldTasks { queue: address.queue.clone(), consumer, after };
-            let read = self.0.router.read(&address.partition, query, ReadKind::Linearizable, deadline).await?;
-            let with_due = |(delivery, due)| (delivery, DeliveryDetails { due, ..DeliveryDetails::default() });
-            let held = match read.answer {
-                QueryResult::HeldTasks(Some(held)) => held.into_iter().map(|it| with_due((it, None))).collect(),
-                QueryResult::HeldScheduledTasks(held) => held.into_iter().map(with_due).collect(),
-                QueryResult::HeldTasksWithDetails(held) => held,
-                _ => return Ok(false),
+            let Some((revision, held)) = self.read_held(address, consumer, after, deadline).await? else {
+                return Ok(false);
             };
             let Some(last) = held.iter().map(|(delivery, _)| delivery.task).max() else { return Ok(true) };
             after = last;
             if let Some(feed) = self.feeds().get_mut(address) {
-                held.into_iter().for_each(|(delivery, details)| feed.deliver(read.revision, &delivery, details));
+                held.into_iter().for_each(|(delivery, details)| feed.deliver(revision, &delivery, details));
             }
         }
+    }
+
+    /// Reads a page of the tasks that a consumer holds. Returns `None` if the partition does not know the consumer.
+    pub(super) async fn read_held(
+        &self,
+        address: &QueueAddress,
+        consumer: ConsumerId,
+        after: TaskId,
+        deadline: Deadline,
+    ) -> Result<Option<(Revision, Vec<DeliveredTask>)>, Rejection> {
+        let query = Query::HeldTasks { queue: address.queue.clone(), consumer, after };
+        let read = self.0.router.read(&address.partition, query, ReadKind::Linearizable, deadline).await?;
+        let with_due = |(delivery, due)| (delivery, DeliveryDetails { due, ..DeliveryDetails::default() });
+        let held = match read.answer {
+            QueryResult::HeldTasks(Some(held)) => held.into_iter().map(|it| with_due((it, None))).collect(),
+            QueryResult::HeldScheduledTasks(held) => held.into_iter().map(with_due).collect(),
+            QueryResult::HeldTasksWithDetails(held) => held,
+            _ => return Ok(None),
+        };
+        Ok(Some((read.revision, held)))
     }
 
     /// Prunes a feed, and removes it if it was unused since the last check. Returns whether the feed is gone.

@@ -30,14 +30,23 @@ pub(crate) enum SourceEnd {
     LeaderMoved,
     /// The watcher was too slow, and needs a resync.
     Overflowed,
-    /// The view does not fit this sidecar's memory at once. The watcher must ask for it alone, and read it in parts.
-    LargeView,
+    /// The view does not fit this sidecar's memory. The watcher must ask for it again, in this turn.
+    ViewMustWait(ViewTurn),
     /// The member has no memory for another watch of this sidecar.
     Refused(Rejection),
     /// The replica has no view to start with.
     GroupUnknown(Rejection),
     /// This sidecar may not watch the partition.
     Denied(Rejection),
+}
+
+/// What a watch waits for before it asks for its view again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ViewTurn {
+    /// Room for a whole view of a moderate size.
+    Whole,
+    /// Room for a view of any size, which comes only as fast as its one watcher reads.
+    Parts,
 }
 
 #[derive(Default)]
@@ -107,11 +116,10 @@ impl Inbox {
         self.change(|pending| pending.end = Some(end));
     }
 
-    /// Waits for the next update. Cancel-safe.
-    pub(super) async fn next(&self, answers: &Budget) -> SourceUpdate {
+    /// Waits for the next update. With `paces_events`, an event waits for room among the answers. Cancel-safe.
+    pub(super) async fn next(&self, answers: &Budget, paces_events: bool) -> SourceUpdate {
         loop {
-            // Each watcher of a group makes its own copy of the view.
-            if let Some(bytes) = self.group_view_bytes() {
+            if let Some(bytes) = self.bytes_to_await(paces_events) {
                 answers.room_for(bytes).await;
             }
             if let Some(update) = self.pop() {
@@ -121,12 +129,16 @@ impl Inbox {
         }
     }
 
-    fn group_view_bytes(&self) -> Option<usize> {
-        match self.lock().view.as_deref()? {
-            WatchItem::Snapshot(PrimitiveView::Group(view)) | WatchItem::Resync(Some(PrimitiveView::Group(view))) => {
-                Some(view.memory_bytes())
-            }
-            _ => None,
+    /// Returns the size of the next update, if that must wait for room.
+    fn bytes_to_await(&self, paces_events: bool) -> Option<usize> {
+        let pending = self.lock();
+        match pending.view.as_deref() {
+            // Each watcher of a group makes its own copy of the view.
+            Some(
+                WatchItem::Snapshot(PrimitiveView::Group(view)) | WatchItem::Resync(Some(PrimitiveView::Group(view))),
+            ) => Some(view.memory_bytes()),
+            Some(_) => None,
+            None => pending.backlog.next_bytes().filter(|_| paces_events && !pending.is_opened),
         }
     }
 

@@ -3,8 +3,8 @@
 //! | the view | goes to its watchers |
 //! |---|---|
 //! | fits half of the budget for views | whole, and they share it |
-//! | is larger | in parts, to one of them, and only as fast as that one reads; the others ask for their own |
-//! | finds the budget used up | not at all: each asks for its own, and waits for room |
+//! | is larger | not at all: each asks for its own, in [parts](ViewTurn::Parts) |
+//! | finds the budget used up | not at all: they ask again once they have [room](ViewTurn::Whole) |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,23 @@ use coterie_env::{Budget, Charge};
 use tokio::sync::mpsc;
 
 use super::frames::join_view;
-use super::inbox::SourceEnd;
+use super::inbox::{SourceEnd, ViewTurn};
 use super::upstream::UpstreamInput;
 use super::view_rest::ViewRest;
-use crate::base::limits::{PACED_VIEW_IDLE_MS_MAX, PACED_VIEWS_MAX};
+use crate::base::limits::{PACED_VIEW_BYTES, PACED_VIEW_IDLE_MS_MAX};
 
-/// Reserves the room for a view in parts.
-pub(super) fn take_turn(views: &Budget) -> Charge {
-    views.charge(views.size() / PACED_VIEWS_MAX)
+/// The memory for views.
+#[derive(Clone)]
+pub(super) struct ViewBudgets {
+    all: Budget,
+    /// The half that views in parts may take. Their readers may be slow, and other views must get past them.
+    paced: Budget,
+}
+
+impl ViewBudgets {
+    pub(super) fn new(views: &Budget) -> Self {
+        Self { all: views.clone(), paced: views.part(views.size() / 2) }
+    }
 }
 
 /// The view that one stream is receiving.
@@ -34,15 +43,32 @@ pub(super) struct IncomingView {
     entries: Entries,
     /// For `entries`.
     charge: Charge,
-    /// The room for a view in parts.
-    turn: Option<Charge>,
+    turn: Option<ViewTurn>,
+    /// The room that `turn` has reserved.
+    _room: Option<Charge>,
     parts: Option<mpsc::Sender<EntryPage>>,
 }
 
 impl IncomingView {
-    pub(super) fn new(budget: &Budget, turn: Option<Charge>) -> Box<Self> {
-        let (entries, charge) = (Entries::default(), budget.charge(0));
-        Box::new(Self { budget: budget.clone(), start: None, must_be_whole: false, entries, charge, turn, parts: None })
+    pub(super) fn new(budgets: &ViewBudgets) -> Box<Self> {
+        let (budget, entries, charge) = (budgets.all.clone(), Entries::default(), budgets.all.charge(0));
+        Box::new(Self {
+            budget,
+            start: None,
+            must_be_whole: false,
+            entries,
+            charge,
+            turn: None,
+            _room: None,
+            parts: None,
+        })
+    }
+
+    /// Waits for the room of a turn, and reserves it.
+    pub(super) async fn in_turn(budgets: &ViewBudgets, turn: ViewTurn) -> Box<Self> {
+        let budget = if turn == ViewTurn::Parts { &budgets.paced } else { &budgets.all };
+        budget.room().await;
+        Box::new(Self { turn: Some(turn), _room: Some(budget.charge(PACED_VIEW_BYTES)), ..*Self::new(budgets) })
     }
 
     pub(super) fn start(&mut self, view: MapView) {
@@ -63,10 +89,11 @@ impl IncomingView {
         self.must_be_whole = self.start.is_none();
         self.grow(page.memory_bytes())?;
         self.entries.extend(page.entries.into_iter().filter(|(key, _)| key.starts_with(scope.prefix())));
-        let is_large = self.turn.is_some() || self.charge.bytes() > self.budget.size() / 2;
-        let Some(start) = self.start.take_if(|_| is_large) else { return Ok(None) };
+        let Some(start) = self.start.take_if(|_| self.turn == Some(ViewTurn::Parts)) else {
+            let is_large = !self.must_be_whole && self.charge.bytes() > self.budget.size() / 2;
+            return if is_large { Err(SourceEnd::ViewMustWait(ViewTurn::Parts)) } else { Ok(None) };
+        };
 
-        self.turn.get_or_insert_with(|| take_turn(&self.budget));
         let (sender, parts) = mpsc::channel(1);
         self.parts = Some(sender);
         let charge = Some(Arc::new(std::mem::replace(&mut self.charge, self.budget.charge(0))));
@@ -93,8 +120,14 @@ impl IncomingView {
 
     fn grow(&mut self, bytes: usize) -> Result<(), SourceEnd> {
         let bytes = self.charge.bytes() + bytes;
-        if bytes > SMALL_BYTES && self.turn.is_none() && !self.must_be_whole && !self.budget.has_room() {
-            return Err(SourceEnd::LargeView);
+        if !self.must_be_whole && !self.budget.has_room() {
+            match self.turn {
+                None if bytes > SMALL_BYTES => return Err(SourceEnd::ViewMustWait(ViewTurn::Whole)),
+                Some(ViewTurn::Whole) if bytes > PACED_VIEW_BYTES => {
+                    return Err(SourceEnd::ViewMustWait(ViewTurn::Parts));
+                }
+                None | Some(ViewTurn::Whole | ViewTurn::Parts) => {}
+            }
         }
         self.charge.resize(bytes);
         Ok(())

@@ -18,8 +18,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::frames::PeerWatchFrame;
-use super::inbox::{Inbox, SourceEnd, SourceUpdate};
-use super::incoming_view::{IncomingView, take_turn};
+use super::inbox::{Inbox, SourceEnd, SourceUpdate, ViewTurn};
+use super::incoming_view::{IncomingView, ViewBudgets};
 use super::upstream::{UpstreamBudgets, UpstreamInput, UpstreamRequest, Upstreams};
 use super::view_rest::ViewRest;
 use crate::base::grpc_streams::Messages;
@@ -56,6 +56,7 @@ struct Inner {
     peers: Peers,
     cluster_view: ClusterView,
     budgets: UpstreamBudgets,
+    views: ViewBudgets,
     /// The turns to open a watch. Those of maps, which may be thousands, do not hold up those that claims need.
     map_opens: Semaphore,
     other_opens: Semaphore,
@@ -82,8 +83,8 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     /// Waits for the next update. The first is [`SourceUpdate::Opened`] or the end. Cancel-safe.
-    pub(crate) async fn next(&self) -> SourceUpdate {
-        self.inbox.next(&self.watches.0.env.budgets.answers).await
+    pub(crate) async fn next(&self, paces_events: bool) -> SourceUpdate {
+        self.inbox.next(&self.watches.0.env.budgets.answers, paces_events).await
     }
 
     pub(crate) fn take_view_rest(&self) -> Option<ViewRest> {
@@ -102,17 +103,17 @@ impl RemoteWatches {
         let copies = Budget::new(WATCHED_ENTRIES_BYTES_MAX.min(env.budgets.views.size()));
         let budgets = UpstreamBudgets { events: env.budgets.events.clone(), copies };
         let [map_opens, other_opens] = [WATCH_OPENS_MAX; 2].map(Semaphore::new);
-        let (env, table) = (env.clone(), Mutex::default());
-        Self(Arc::new(Inner { env, own, peers, cluster_view, budgets, map_opens, other_opens, table }))
+        let (env, views, table) = (env.clone(), ViewBudgets::new(&env.budgets.views), Mutex::default());
+        Self(Arc::new(Inner { env, own, peers, cluster_view, budgets, views, map_opens, other_opens, table }))
     }
 
     /// Subscribes to the events after `after`, or to a snapshot and the events after it. Returns `None` if no replica is
-    /// known. With `is_paced`, the snapshot of a map comes in parts.
+    /// known. The snapshot of a map first waits for `turn`.
     pub(crate) fn subscribe(
         &self,
         subject: WatchSubject,
         after: Option<EventId>,
-        is_paced: bool,
+        turn: Option<ViewTurn>,
     ) -> Option<Subscription> {
         let leader = self.0.cluster_view.leader(&subject.partition).map(|leading| leading.member);
         let member =
@@ -127,12 +128,12 @@ impl RemoteWatches {
             Arc::clone(&inbox),
             after,
             member,
-            is_paced,
+            turn == Some(ViewTurn::Parts),
         );
         drop(table);
 
         if let Some(request) = request {
-            let reader = UpstreamReader { watches: self.clone(), subject: Arc::clone(&subject), id, request };
+            let reader = UpstreamReader { watches: self.clone(), subject: Arc::clone(&subject), id, request, turn };
             self.0.env.spawn.spawn("watch-upstream", Box::pin(reader.run(leader)));
         }
         Some(Subscription { watches: self.clone(), subject, id, inbox })
@@ -188,6 +189,7 @@ struct UpstreamReader {
     subject: Arc<WatchSubject>,
     id: u64,
     request: UpstreamRequest,
+    turn: Option<ViewTurn>,
 }
 
 impl UpstreamReader {
@@ -228,12 +230,10 @@ impl UpstreamReader {
     }
 
     async fn read(&self) -> SourceEnd {
-        let views = &self.watches.0.env.budgets.views;
-        let mut view = None;
-        if self.request.is_paced {
-            views.room().await;
-            view = Some(IncomingView::new(views, Some(take_turn(views))));
-        }
+        let mut view = match self.turn {
+            Some(turn) => Some(IncomingView::in_turn(&self.watches.0.views, turn).await),
+            None => None,
+        };
 
         let mut frames = match Box::pin(self.open_in_turn()).await {
             Ok(frames) => frames,
@@ -277,7 +277,7 @@ impl UpstreamReader {
         frame: PeerWatchFrame,
         view: &mut Option<Box<IncomingView>>,
     ) -> Result<Option<UpstreamInput>, SourceEnd> {
-        let (scope, new_view) = (&self.subject.scope, || IncomingView::new(&self.watches.0.env.budgets.views, None));
+        let (scope, new_view) = (&self.subject.scope, || IncomingView::new(&self.watches.0.views));
         Ok(match frame {
             PeerWatchFrame::ViewStart(start) => {
                 view.get_or_insert_with(new_view).start(start);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_core::command::WatchScope;
 use coterie_core::{ErrorCode, EventId, PartitionId, Primitive, Rejection, Revision};
-use coterie_env::Env;
+use coterie_env::{Budget, Env};
 use coterie_replication::{Partition, WatchItem, Watcher};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -131,12 +131,12 @@ impl ReplicaWatch {
         self.watcher.drain()
     }
 
-    /// Returns the next update, or `None` once the replica has stopped. Cancel-safe.
-    pub(crate) async fn next(&mut self) -> Option<ReplicaUpdate> {
+    /// Returns the next update, or `None` once the replica has stopped. An event waits for room in `pace`. Cancel-safe.
+    pub(crate) async fn next(&mut self, pace: Option<&Budget>) -> Option<ReplicaUpdate> {
         if !self.health.has_changed().ok()? {
             tokio::select! {
                 biased;
-                item = self.watcher.next() => return item.map(ReplicaUpdate::Item),
+                item = self.watcher.next_within(pace) => return item.map(ReplicaUpdate::Item),
                 changed = self.health.changed() => changed.ok()?,
             }
         }

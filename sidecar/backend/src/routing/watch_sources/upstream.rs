@@ -19,7 +19,7 @@ use coterie_env::Budget;
 use coterie_replication::{EncodedEvent, WatchItem};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::inbox::{Inbox, SourceEnd};
+use super::inbox::{Inbox, SourceEnd, ViewTurn};
 use super::map_copy::MapCopy;
 use super::view_rest::ViewRest;
 
@@ -31,8 +31,6 @@ pub(super) struct Upstreams(BTreeMap<u64, Box<Upstream>>);
 pub(super) struct UpstreamRequest {
     pub(super) member: MemberName,
     pub(super) after: Option<EventId>,
-    /// Whether it must wait for room to pass its view on in parts.
-    pub(super) is_paced: bool,
     /// Cancelled when the stream has no watchers left.
     pub(super) unused: CancellationToken,
 }
@@ -121,7 +119,7 @@ impl Upstreams {
             _unused: unused.clone().drop_guard(),
         };
         self.0.insert(id, Box::new(upstream));
-        Some(UpstreamRequest { member, after: position, is_paced, unused })
+        Some(UpstreamRequest { member, after: position, unused })
     }
 
     pub(super) fn remove(&mut self, watcher: u64) {
@@ -222,7 +220,7 @@ impl Upstream {
         (self.awaits_snapshot, self.is_paced, self.copy) = (false, true, None);
         self.position = Some(view.resume_after());
         let Some((id, watcher)) = self.watchers.pop_first() else { return };
-        self.end(&SourceEnd::LargeView);
+        self.end(&SourceEnd::ViewMustWait(ViewTurn::Parts));
 
         watcher.inbox.push_view(view_item(Some(view), watcher.after.is_none()), Some(rest));
         self.watchers.insert(id, LocalWatcher { after: self.position, ..watcher });

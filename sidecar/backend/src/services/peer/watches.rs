@@ -132,7 +132,10 @@ impl ServedWatch {
                 bytes
             }
             None => {
-                self.answers.room_for(frame.memory_bytes()).await;
+                // An event has waited in its backlog.
+                if !matches!(*frame, PeerWatchFrame::Event(_)) {
+                    self.answers.room_for(frame.memory_bytes()).await;
+                }
                 grpc_streams::frame(&frame.encode())
             }
         };
@@ -153,6 +156,9 @@ impl ServedWatch {
             }
             self.sending = None;
 
+            if let Some(WatchItem::Event(event)) = self.first.front() {
+                self.answers.room_for(event.memory_bytes()).await;
+            }
             let item = match self.first.pop_front() {
                 Some(item) => item,
                 None => {
@@ -160,7 +166,7 @@ impl ServedWatch {
                     if let Some(revision) = self.caught_up.take() {
                         return Some(PeerWatchFrame::CaughtUp(revision));
                     }
-                    match self.watch.next().await? {
+                    match self.watch.next(Some(&self.answers)).await? {
                         ReplicaUpdate::Item(item) => item,
                         ReplicaUpdate::Staleness(stale_ms) => return Some(PeerWatchFrame::Staleness(stale_ms)),
                     }

@@ -202,6 +202,10 @@ pub fn query_name(field: &str) -> impl Iterator<Item = char> {
 impl Route {
     /// Returns what may happen to its stream if that is not read. Only a watch holds no claim.
     pub(super) fn on_stall(&self) -> OnStall {
-        if self.path.ends_with("/watch") { OnStall::Evict } else { OnStall::Keep }
+        match self.rpc {
+            "Tasks.Consume" | "Messages.Receive" => OnStall::KeepDelivering,
+            _ if self.path.ends_with("/watch") => OnStall::Evict,
+            _ => OnStall::Keep,
+        }
     }
 }
