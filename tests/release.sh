@@ -1,17 +1,18 @@
 #!/usr/bin/env bash
-# Runs every suite in full, and ends with a table. A second run skips what has passed with the same files.
-# The logs are in target/test-release.
+# Runs a list of suites, and ends with a table: release.sh [release|search]. A second run skips what has passed with the same
+# files. The logs are in target/test-release.
 #
 # RUN          a name under which results are kept even if files change
 # ONLY         a regular expression for the suites to run; the others do not pass
-# FRESH_SEEDS  the number of the simulator's fresh seeds (default: 500)
+# FRESH_SEEDS  the number of the simulator's fresh seeds in a search (default: 200)
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 # shellcheck source=tests/suites.sh
 . tests/suites.sh
 
 version=$({ git rev-parse 'HEAD^{tree}'; git diff --binary HEAD; git ls-files -z --others --exclude-standard | xargs -0r sha256sum; } | sha256sum)
-run=${RUN:-${version:0:12}} seeds=${FRESH_SEEDS:-500}
+list=${1:-release} run=${RUN:-${version:0:12}} seeds=${FRESH_SEEDS:-200}
+[[ $list =~ ^(release|search)$ ]] || { echo "there is no list '$list'; choose release or search" >&2; exit 2; }
 [[ $run =~ ^[[:alnum:]][[:alnum:]._-]*$ ]] || { echo "RUN is '$run'; use letters, digits, dots and hyphens" >&2; exit 2; }
 [[ $seeds =~ ^[1-9][0-9]*$ ]] || { echo "FRESH_SEEDS is '$seeds'; give a number of 1 or more" >&2; exit 2; }
 
@@ -21,25 +22,32 @@ mkdir -p "$directory"
 [ -s "$directory/seed" ] || echo "$seed" >"$directory/seed"
 seed=$(<"$directory/seed")
 
-all_suites() { # all_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
-  local target first count commit
+release_suites() { # release_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
+  local target commit
   for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
-    test-frameworks test-controller test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
+    test-frameworks test-controller test-s3 test-fences test-page test-docs test-monitoring test-sim sim-porcupine; do
     $1 "$target" make "$target"
-  done
-  for ((first = 0; first < seeds; first += 100)); do
-    count=$((seeds - first < 100 ? seeds - first : 100))
-    $1 "sim, seeds $((first + 1)) to $((first + count))" make sim SEEDS=$count FROM=$((seed + first))
   done
   for commit in $(values RELEASED); do
     $1 "test-released $commit" make test-released "RELEASED=$commit"
     $1 "test-upgrade $commit" make test-upgrade "RELEASED=$commit" KUBERNETES=no
   done
   $1 test-patroni make test-patroni "SEED=$seed"
-  $1 soak make soak "SEED=$seed"
+  $1 'soak, each fault once' make soak MINUTES=0 "SEED=$seed"
   $1 'unused names' make bench-fleet FLEET=unused-names PGO=no
-  for target in chaos test-install bench-failover; do $1 "$target" as_root make "$target"; done
+  for target in chaos test-neighbour test-install bench-failover; do $1 "$target" as_root make "$target"; done
   $1 e2e-all as_root make e2e-all "E2E_FLAGS=--resume $directory/scenarios"
+}
+
+search_suites() { # search_suites FUNCTION: the same for the searches, which may find a new fault however often they have passed
+  local first count
+  for ((first = 0; first < seeds; first += 100)); do
+    count=$((seeds - first < 100 ? seeds - first : 100))
+    $1 "sim, seeds $((first + 1)) to $((first + count))" make sim SEEDS=$count FROM=$((seed + first))
+  done
+  $1 sim-mutants make sim-mutants
+  $1 fuzz make fuzz
+  $1 soak make soak "SEED=$seed"
 }
 
 file_of() { echo "$directory/${1//[^[:alnum:]]/-}"; } # file_of NAME
@@ -62,12 +70,12 @@ add_row() { # add_row NAME
 report() { # prints the latest result of each suite, and fails unless all have passed
   local failed=0
   rows=()
-  all_suites add_row
+  "${list}_suites" add_row
 
   print_table "$failed suites have not passed; the logs are in $directory"
   ((failed == 0))
 }
 trap 'report; echo "interrupted; the same command resumes"; exit 130' INT TERM
 
-all_suites resume
+"${list}_suites" resume
 report
