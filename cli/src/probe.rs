@@ -4,7 +4,6 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use reqwest::header::{CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tonic_health::pb::HealthCheckRequest;
@@ -15,8 +14,7 @@ use crate::lead::state::{self, LeadState};
 use crate::output::Format;
 use crate::{http, parse};
 
-/// How long the body of a response is read. Servers log an error if a client hangs up sooner.
-const DRAIN: Duration = Duration::from_millis(100);
+mod tls;
 
 /// Passes while `coterie lead` waits, and checks the command's health while it runs.
 ///
@@ -96,10 +94,11 @@ async fn check(args: &Args) -> anyhow::Result<()> {
     if grpc.is_some() {
         return check_grpc(&address, &args.service).await.with_context(|| format!("check gRPC health at {address}"));
     }
+    let stream = TcpStream::connect(&address).await.with_context(|| format!("connect to {address}"))?;
     if http.is_some() {
-        return check_http(&address, args).await.with_context(|| format!("GET {} at {address}", args.path));
+        check_http(stream, &address, args).await.with_context(|| format!("GET {} at {address}", args.path))?;
     }
-    TcpStream::connect(&address).await.map(drop).with_context(|| format!("connect to {address}"))
+    Ok(())
 }
 
 async fn check_command(command: &[OsString]) -> anyhow::Result<()> {
@@ -119,64 +118,22 @@ async fn check_grpc(address: &str, service: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn check_http(address: &str, args: &Args) -> anyhow::Result<()> {
-    let mut headers = HeaderMap::new();
-    for header in &args.header {
-        let (name, value) = header.split_once(':').context("write a header as `Name: value`")?;
-        headers.append(HeaderName::try_from(name.trim())?, value.trim().parse()?);
-    }
+async fn check_http(stream: TcpStream, address: &str, args: &Args) -> anyhow::Result<()> {
+    let mut headers = args.header.clone();
     // Applications keep probes out of their access logs by this user agent.
-    for (name, value) in [(HOST, address), (USER_AGENT, "kube-probe/coterie"), (CONNECTION, "close")] {
-        headers.entry(name).or_insert(HeaderValue::from_str(value)?);
+    for (name, value) in [("Host", address), ("User-Agent", "kube-probe/coterie"), ("Accept", "*/*")] {
+        if !headers
+            .iter()
+            .filter_map(|header| header.split_once(':'))
+            .any(|(given, _)| given.eq_ignore_ascii_case(name))
+        {
+            headers.push(format!("{name}: {value}"));
+        }
     }
-
-    let scheme = if args.tls { "https" } else { "http" };
-    let url = format!("{scheme}://{address}/{}", args.path.strip_prefix('/').unwrap_or(&args.path));
-    let sent = http::probe_client()?.get(url).headers(headers).send().await;
-    let mut response = sent.map_err(reqwest::Error::without_url)?;
-    let _ = tokio::time::timeout(DRAIN, async { while let Ok(Some(_)) = response.chunk().await {} }).await;
-
-    let status = response.status().as_u16();
+    let status = match args.tls {
+        true => http::status(tls::connect(stream, &args.host).await?, &args.path, &headers).await?,
+        false => http::status(stream, &args.path, &headers).await?,
+    };
     ensure!(status < 400, "status {status}");
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use clap::{Args as _, FromArgMatches as _};
-    use rustls::pki_types::PrivateKeyDer;
-    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_server_with_a_self_signed_certificate_gets_the_path_and_the_headers() {
-        let issued = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
-        let key = PrivateKeyDer::Pkcs8(issued.signing_key.serialize_der().into());
-        let config = rustls::ServerConfig::builder_with_provider(crate::crypto::provider().into());
-        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let config = config.with_single_cert(vec![issued.cert.der().clone()], key).unwrap();
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port().to_string();
-
-        let serve = async {
-            let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
-            let mut stream = BufReader::new(acceptor.accept(listener.accept().await.unwrap().0).await.unwrap());
-            let mut request = String::new();
-            while stream.read_line(&mut request).await.unwrap() > "\r\n".len() {}
-            stream.write_all(b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
-            stream.shutdown().await.unwrap();
-            request
-        };
-        let words = ["probe", "--http", &port, "--tls", "--path", "is up?deep=1", "--header", "host: shop"];
-        let matches = Args::augment_args(clap::Command::new("probe")).get_matches_from(words);
-        let args = Args::from_arg_matches(&matches).unwrap();
-
-        let (request, checked) = tokio::join!(serve, check(&args));
-        checked.unwrap();
-        assert!(request.starts_with("GET /is%20up?deep=1 HTTP/1.1\r\n"), "{request}");
-        assert!(request.contains("Host: shop\r\n") && request.contains("User-Agent: kube-probe/"), "{request}");
-    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coterie_client::{Client, ClientOptions, Status};
+use tokio::net::TcpStream;
 
 /// How long a local member may take to become ready on a busy machine.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -12,7 +13,7 @@ const LOG_BYTES: usize = 4_000;
 
 /// Checks a member once. The error is the condition that does not hold.
 pub(super) async fn check(endpoint: &str, health_port: u16, groups: &BTreeSet<String>) -> Result<(), String> {
-    let code = get(health_port, "/readyz").await.map_err(|error| format!("/readyz: {}", error.root_cause()))?;
+    let code = get(health_port, "/readyz").await.map_err(|error| format!("/readyz: {error}"))?;
     if code != 200 {
         return Err(format!("/readyz returns {code}"));
     }
@@ -41,9 +42,12 @@ fn unready_reason(status: &Status, groups: &BTreeSet<String>) -> Option<String> 
 }
 
 /// Sends a GET to a loopback port, and returns the status code.
-async fn get(port: u16, path: &str) -> anyhow::Result<u16> {
-    let request = crate::http::probe_client()?.get(format!("http://127.0.0.1:{port}{path}"));
-    Ok(request.timeout(Duration::from_secs(2)).send().await?.status().as_u16())
+async fn get(port: u16, path: &str) -> std::io::Result<u16> {
+    let exchange = async {
+        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
+        crate::http::status(stream, path, &["Host: localhost".to_owned()]).await
+    };
+    tokio::time::timeout(Duration::from_secs(2), exchange).await?
 }
 
 /// Returns the end of a log.

@@ -1,5 +1,6 @@
 //! Numbers with units: sizes, and advice for a string that was given where an integer is expected.
 
+use bytesize::ByteSize;
 use jiff::{Span, SpanRelativeTo};
 
 /// Returns what to write instead of `text`. A field whose name ends in `_ms` or `-ms` takes milliseconds.
@@ -28,7 +29,7 @@ fn duration_ms(text: &str) -> Option<u64> {
 /// Parses a size such as `32Mi`, `1.5 GiB` or `500MB`. A bare `m` is no unit, because Kubernetes reads it as a thousandth.
 pub(crate) fn size_bytes(text: &str) -> Option<u64> {
     let text = Some(text.trim()).filter(|text| !text.ends_with('m'))?;
-    parse_size::parse_size(text).ok()
+    text.parse().ok().map(|ByteSize(bytes)| bytes).filter(|bytes| *bytes < u64::MAX)
 }
 
 #[cfg(test)]

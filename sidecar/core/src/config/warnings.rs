@@ -12,7 +12,9 @@ pub(super) fn collect(builder: &Builder) -> Vec<Problem> {
 /// Names each line with a character that editors hide and YAML takes for a letter. Text from web pages has them.
 pub(super) fn hidden_characters(text: &str) -> impl Iterator<Item = Problem> {
     (1..).zip(text.lines()).filter_map(|(number, line)| {
-        let cause = names::hidden_character(line.split('#').next()?)?;
+        // Emoji and some scripts need such characters.
+        let content = line.split('#').next().filter(|content| names::canonical(content).is_ascii())?;
+        let cause = names::hidden_character(content)?;
         Some(Problem::invalid("", cause, "type the line again").at(number))
     })
 }

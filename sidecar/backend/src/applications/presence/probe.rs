@@ -6,10 +6,7 @@ use std::time::Duration;
 use coterie_core::Rejection;
 use coterie_core::config::{Application, Probe};
 use coterie_env::{Env, Stream};
-use hyper::Request;
-use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CONNECTION, HOST, USER_AGENT};
-use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{JoinParams, MemberOptions, MembershipGuard, PresenceKind, Presences};
 use crate::base::deadline::Deadline;
@@ -136,7 +133,7 @@ async fn probe_once(env: &Env, probe: &Probe, limit: Duration) -> ProbeResult {
         match probe {
             Probe::Http { address, path } => {
                 let stream = env.network.connect(&address.to_string()).await?;
-                http_get(stream, &address.to_string(), path).await.map_err(io::Error::other)
+                http_get(stream, &address.to_string(), path).await
             }
             Probe::Tcp(address) => env.network.connect(&address.to_string()).await.map(|_| ProbeResult::Healthy),
             Probe::Socket(path) => tokio::net::UnixStream::connect(path).await.map(|_| ProbeResult::Healthy),
@@ -155,19 +152,37 @@ fn is_closed(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
 }
 
-/// Sends a GET. A status of 2xx or 3xx is healthy.
-pub(super) async fn http_get(stream: Box<dyn Stream>, host: &str, path: &str) -> anyhow::Result<ProbeResult> {
-    let request = Request::get(path).header(HOST, host).header(USER_AGENT, "coterie-probe");
-    let request = request.header(ACCEPT, "*/*").header(CONNECTION, "close").body(String::new())?;
-
-    let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await?;
-    // The connection ends once the sender and the response are dropped.
-    let exchange = async move { sender.send_request(request).await.map(|response| response.status()) };
-    let status = tokio::join!(biased; exchange, connection).0?;
-
-    if status.is_success() || status.is_redirection() {
-        return Ok(ProbeResult::Healthy);
+/// Sends a plain GET and checks only the status. An HTTP library would refuse a response that ends after its status line,
+/// as that of a shell script may.
+async fn http_get(mut stream: Box<dyn Stream>, host: &str, path: &str) -> io::Result<ProbeResult> {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: coterie-probe\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).await?;
+    let mut line = Vec::new();
+    let mut buffer = [0_u8; STATUS_LINE_BYTES_MAX];
+    while !line.contains(&b'\n') && line.len() < STATUS_LINE_BYTES_MAX {
+        let read = stream.read(&mut buffer).await?;
+        if read == 0 {
+            break;
+        }
+        line.extend_from_slice(&buffer[..read]);
     }
-    Ok(ProbeResult::Unhealthy(format!("responded `{status}`")))
+    Ok(classify_response(&line))
+}
+
+/// How much of a response is read; the status is in the first few bytes.
+const STATUS_LINE_BYTES_MAX: usize = 256;
+
+/// Classifies a response by its status line: 2xx and 3xx are healthy.
+pub(super) fn classify_response(answer: &[u8]) -> ProbeResult {
+    let text = String::from_utf8_lossy(answer);
+    let line = text.lines().next().unwrap_or_default();
+    let mut words = line.split(' ');
+    let protocol = words.next().unwrap_or_default();
+    let status: Option<u16> = words.next().and_then(|status| status.parse().ok());
+    match status {
+        Some(200..=399) if protocol.starts_with("HTTP/") => ProbeResult::Healthy,
+        Some(_) | None => ProbeResult::Unhealthy(format!("responded `{line}`")),
+    }
 }

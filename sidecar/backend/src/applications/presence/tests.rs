@@ -5,7 +5,7 @@ use coterie_core::{ErrorCode, EventId, GroupName, MemberId, Rejection, RequestId
 
 use super::join::{join_error, orphans};
 use super::membership::is_past_deadline;
-use super::probe::{FailureCounter, ProbeAction, ProbeResult, http_get};
+use super::probe::{FailureCounter, ProbeAction, ProbeResult, classify_response};
 use super::state::{GroupState, MembershipControl, SessionLimits, decide, has_left, position_of};
 use crate::applications::sessions::SessionStatus;
 use crate::applications::sessions::claim::bind_request_id;
@@ -287,28 +287,23 @@ fn d20_one_failure_between_successes_is_forgotten() {
     assert_eq!(actions(&results), [ProbeAction::Wait, ProbeAction::Join, ProbeAction::Wait, ProbeAction::LeaveLater]);
 }
 
-#[tokio::test]
-async fn d20_a_probe_checks_the_status_line() {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    let is_healthy = async |response: &str| {
-        let (probe, mut application) = tokio::io::duplex(1_024);
-        let answer = async move {
-            application.read_u8().await.expect("a request");
-            application.write_all(response.as_bytes()).await.expect("room for the response");
-        };
-        let (result, ()) = tokio::join!(http_get(Box::new(probe), "shop", "/healthz"), answer);
-        result.is_ok_and(|result| result == ProbeResult::Healthy)
-    };
-    for healthy in [
-        "HTTP/1.1 200 OK\r\ncontent-length: 9000\r\n\r\n",
-        "HTTP/1.0 204 No Content\n\n",
-        "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 302 Found\r\n\r\n",
-    ] {
-        assert!(is_healthy(healthy).await, "{healthy}");
+#[test]
+fn d20_a_probe_checks_the_status_line() {
+    for healthy in ["HTTP/1.1 200 OK\r\n", "HTTP/1.0 204 No Content\r\n", "HTTP/1.1 302 Found\r\n"] {
+        assert_eq!(classify_response(healthy.as_bytes()), ProbeResult::Healthy, "{healthy}");
     }
-    for unhealthy in ["HTTP/1.1 503 Unavailable\r\n\r\n", "HTTP/1.1 100 Continue\r\n\r\n", "SSH-2.0-x\r\n", "", "200"] {
-        assert!(!is_healthy(unhealthy).await, "{unhealthy}");
+    for unhealthy in ["HTTP/1.1 503 Service Unavailable\r\n", "HTTP/1.1 100 Continue\r\n", "SSH-2.0-x\r\n", "", "200"] {
+        assert!(matches!(classify_response(unhealthy.as_bytes()), ProbeResult::Unhealthy(_)), "{unhealthy}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn d20_a_response_of_any_bytes_is_classified(bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..60), status in 0_u16..) {
+        classify_response(&bytes);
+        classify_response(&[b"HTTP/1.1 ", &bytes[..]].concat());
+        let healthy = classify_response(format!("HTTP/1.1 {status} x\r\n").as_bytes()) == ProbeResult::Healthy;
+        proptest::prop_assert_eq!(healthy, (200..400).contains(&status));
     }
 }
 

@@ -48,6 +48,7 @@ fn an_undeclared_member_and_an_invisible_character_in_a_path_are_warned_of() {
     let warnings = |more: &str, member| accepted_with(&format!("{MEMBERS}{more}"), &as_member(member)).warnings;
     assert!(warnings("", "membr-2")[0].fix.starts_with("did you mean `member-2`?"));
     assert_eq!(warnings("data-directory: /data\u{200b}", "member-2")[0].line, Some(14));
+    assert_eq!(warnings("data-directory: /\u{2764}\u{fe0f}", "member-2"), []);
     assert_eq!(warnings("data-directory: /data/", "member-2"), []);
     assert_eq!(warnings("profiles: [client]", "client-1"), []);
 }

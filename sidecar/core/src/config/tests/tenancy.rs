@@ -41,9 +41,14 @@ fn only_the_word_open_removes_rules() {
 
 #[test]
 fn memory_takes_the_usual_units() {
-    for (size, bytes) in
-        [("32Mi", 32 << 20), ("1.5 GiB", 3 << 29), ("5M", 5_000_000), ("5mb", 5_000_000), ("65536", 65_536)]
-    {
+    for (size, bytes) in [
+        ("32Mi", 32 << 20),
+        ("1.5 GiB", 3 << 29),
+        (".5Gi", 1 << 29),
+        ("5M", 5_000_000),
+        ("5mb", 5_000_000),
+        ("65536", 65_536),
+    ] {
         let quota = applied(&format!("quota: {{memory: {size}}}"), &Tenancy::default()).quota;
         assert_eq!(quota.memory_bytes, Some(bytes), "{size}");
     }
