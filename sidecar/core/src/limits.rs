@@ -305,9 +305,9 @@ pub const BACKLOGS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 // ## Traffic
 
-/// The size of the large requests that one sidecar serves at once. Its answers, its deliveries and the views that it passes
-/// on have as much again. Each also stays within a sixteenth of the memory limit. Exceeded: the call waits, or is
-/// `overloaded`.
+/// The size of the large requests that one sidecar serves at once. Its answers, and the views that it passes on, have as
+/// much again, and its deliveries twice as much. It also stays within a sixteenth of the memory limit. Exceeded: the call waits, or
+/// is `overloaded`.
 pub const TRAFFIC_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The least size of each of those budgets, whatever the memory limit.
 pub const TRAFFIC_BYTES_MIN: usize = 4 * 1024 * 1024;

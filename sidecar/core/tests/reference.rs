@@ -48,6 +48,12 @@ const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
     ("WAITS_MAX", "The waits for permits, latches and barriers, which count against none either.", "`overloaded`"),
     ("CONNECTIONS_MAX", "The calls cancelled in one burst on one HTTP/2 connection.", "it is closed"),
     ("DRAINED_TAGS_KEPT", "The drained consumer tags that a sidecar remembers.", "the oldest is forgotten"),
+    (
+        "DELIVERY_ROOM_FACTOR",
+        "How many times its size a task or a message needs free in the budget for deliveries.",
+        "it waits",
+    ),
+    ("PREFETCH_ROOM_FACTOR", "The same for a consumer that is at work on another task.", "it waits"),
     ("HTTP_1_BUFFER_BYTES", "The headers of an HTTP/1 request.", "status 431"),
     ("STALLED_READER_MS", "How long a watch or an answer may go unread while its budget is used up.", "it is ended"),
     (

@@ -133,6 +133,11 @@ impl Budget {
         }
     }
 
+    /// Returns whether this many bytes are free, or a quarter of the budget at most is charged.
+    pub fn can_spare(&self, bytes: usize) -> bool {
+        self.used() + bytes.min(self.size() / 4 * 3) <= self.size()
+    }
+
     /// Waits in line until the budget has room. Charge it without another wait in between.
     pub async fn room(&self) {
         if self.lineage().any(|budget| budget.free() == 0) {

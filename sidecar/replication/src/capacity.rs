@@ -183,7 +183,8 @@ impl Capacity {
 fn resize(budgets: &Budgets, memory: MemoryUsage) {
     let Budgets { requests, answers, peer_answers, deliveries, task_copies, events, views, open } = budgets;
     task_copies.resize(memory.traffic_bytes() / 2);
-    for budget in [requests, answers, peer_answers, deliveries, views] {
+    deliveries.resize(memory.traffic_bytes() * 2);
+    for budget in [requests, answers, peer_answers, views] {
         budget.resize(memory.traffic_bytes());
     }
     events.resize(memory.backlog_bytes());

@@ -214,48 +214,87 @@ async fn the_events_of_many_unread_watches_stay_within_their_budget() {
     assert!((VALUE_BYTES..2 * pod.budgets.events.size()).contains(&peak), "{peak} bytes were charged");
 }
 
+impl Pod {
+    /// Submits a task to a queue of the group `g`, and changes the request first.
+    async fn submit(&self, queue: &str, value: Vec<u8>, change: impl FnOnce(&mut v1::SubmitRequest)) {
+        let channel = channel(self.port).await;
+        let create = v1::CreateGroupRequest { group: "g".into(), ..Default::default() };
+        GroupsClient::new(channel.clone()).create(patient(create)).await.unwrap();
+
+        let (group, queue, complete_when) = ("g".into(), queue.into(), v1::CompleteWhen::Accepted.into());
+        let mut submit = v1::SubmitRequest { group, queue, value: value.into(), complete_when, ..Default::default() };
+        change(&mut submit);
+        TasksClient::new(channel).submit(patient(submit)).await.unwrap();
+    }
+
+    async fn consume(&self, queue: &str, credit: u32) -> Streaming<v1::ConsumeResponse> {
+        let consume = v1::ConsumeRequest { group: "g".into(), queue: queue.into(), credit, ..Default::default() };
+        TasksClient::new(channel(self.port).await).consume(consume).await.unwrap().into_inner()
+    }
+
+    async fn ack(&self, queue: &str, &v1::Task { task, attempt, .. }: &v1::Task) {
+        let ack = v1::AckRequest { group: "g".into(), queue: queue.into(), task, attempt, ..Default::default() };
+        TasksClient::new(channel(self.port).await).ack(patient(ack)).await.unwrap();
+    }
+}
+
+async fn next_task(consumer: &mut Streaming<v1::ConsumeResponse>) -> v1::Task {
+    let message = tokio::time::timeout(PATIENCE, consumer.message()).await.unwrap().unwrap().unwrap();
+    let Some(v1::consume_response::Kind::Task(task)) = message.kind else { panic!("the consumer has ended") };
+    task
+}
+
 #[tokio::test]
-async fn consumers_that_prefetch_many_times_the_budget_can_read_and_get_every_task() {
-    const CONSUMERS: usize = 20;
-    const CREDIT: usize = 4;
+async fn consumers_that_prefetch_many_times_the_budget_can_read_and_get_every_task_by_priority() {
+    const QUEUES: usize = 32;
+    const CREDIT: u8 = 3;
     let pod = Pod::with_values(1).await;
-    let (group, queue) = (|| "g".to_owned(), || "q".to_owned());
-    let create = v1::CreateGroupRequest { group: group(), ..Default::default() };
-    GroupsClient::new(channel(pod.port).await).create(patient(create)).await.unwrap();
-    let tasks = TasksClient::new(channel(pod.port).await);
-    for number in 0..CONSUMERS * CREDIT {
-        let (value, complete_when) = (vec![number as u8; VALUE_BYTES].into(), v1::CompleteWhen::Accepted.into());
-        let submit = v1::SubmitRequest { group: group(), queue: queue(), value, complete_when, ..Default::default() };
-        tasks.clone().submit(patient(submit)).await.unwrap();
-    }
-
     let mut consumers = Vec::new();
-    for _ in 0..CONSUMERS {
-        let consume =
-            v1::ConsumeRequest { group: group(), queue: queue(), credit: CREDIT as u32, ..Default::default() };
-        consumers.push(TasksClient::new(channel(pod.port).await).consume(consume).await.unwrap().into_inner());
-    }
-    until(|| !pod.budgets.deliveries.has_room() && !pod.budgets.task_copies.has_room()).await;
-    assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
-    assert!(!pod.budgets.deliveries.is_flooded() && !pod.budgets.task_copies.is_flooded());
-
-    let work = consumers.into_iter().map(async |mut consumer| {
-        let mut numbers = Vec::new();
-        while numbers.len() < CREDIT {
-            let message = tokio::time::timeout(PATIENCE, consumer.message()).await.unwrap().unwrap().unwrap();
-            let Some(v1::consume_response::Kind::Task(v1::Task { task, attempt, value, .. })) = message.kind else {
-                panic!("the consumer has ended")
-            };
-            assert_eq!((value.len(), pod.get_first().await.len()), (VALUE_BYTES, VALUE_BYTES));
-            let ack = v1::AckRequest { group: group(), queue: queue(), task, attempt, ..Default::default() };
-            tasks.clone().ack(patient(ack)).await.unwrap();
-            numbers.push(usize::from(value[0]));
+    for queue in (0..QUEUES).map(|number| format!("large-{number}")) {
+        for priority in 0..CREDIT {
+            pod.submit(&queue, vec![priority; VALUE_BYTES], |submit| submit.priority = priority.into()).await;
         }
-        numbers
+        consumers.push((pod.consume(&queue, CREDIT.into()).await, queue));
+    }
+    let Budgets { deliveries, task_copies, .. } = &*pod.budgets;
+    until(|| !deliveries.can_spare(8 * VALUE_BYTES) && !task_copies.has_room()).await;
+    assert!(deliveries.has_room() && !task_copies.is_flooded());
+
+    let mut small = Vec::new();
+    for number in 0..CREDIT {
+        pod.submit("small", vec![number; VALUE_BYTES / 10], |_| {}).await;
+    }
+    let mut collector = pod.consume("small", CREDIT.into()).await;
+    while small.len() < CREDIT.into() {
+        small.push(next_task(&mut collector).await.value[0]);
+    }
+    assert_eq!(small, Vec::from_iter(0..CREDIT), "smaller tasks pass the unread ones");
+
+    let work = consumers.into_iter().map(async |(mut consumer, queue)| {
+        for priority in (0..CREDIT).rev() {
+            let task = next_task(&mut consumer).await;
+            assert!(task.value == vec![priority; VALUE_BYTES] && pod.get_first().await.len() == VALUE_BYTES);
+            pod.ack(&queue, &task).await;
+        }
     });
-    let mut numbers = join_all(work).await.concat();
-    numbers.sort_unstable();
-    assert_eq!(numbers, Vec::from_iter(0..CONSUMERS * CREDIT));
+    join_all(work).await;
+}
+
+#[tokio::test]
+async fn a_task_whose_hold_ends_while_it_waits_for_room_returns_its_credit() {
+    let pod = Pod::with_values(0).await;
+    let full = [&pod.budgets.deliveries, &pod.budgets.task_copies].map(|budget| budget.charge(2 * budget.size()));
+    pod.submit("q", vec![1; VALUE_BYTES], |submit| (submit.hold_ms, submit.max_attempts) = (1_000, 1)).await;
+    pod.submit("q", vec![2; VALUE_BYTES], |_| {}).await;
+    let mut consumer = pod.consume("q", 1).await;
+
+    let mut tasks = TasksClient::new(channel(pod.port).await);
+    let get = v1::GetQueueRequest { group: "g".into(), queue: "q".into(), ..Default::default() };
+    let has_ended = async { while tasks.get(patient(get.clone())).await.unwrap().into_inner().dead == 0 {} };
+    tokio::time::timeout(PATIENCE, has_ended).await.unwrap();
+
+    drop(full);
+    assert_eq!(next_task(&mut consumer).await.value[0], 2);
 }
 
 #[tokio::test]

@@ -197,6 +197,13 @@ pub const PACED_VIEW_IDLE_MS_MAX: u64 = 30_000;
 pub const WATCH_OPENS_MAX: usize = 64;
 /// How long a watch or an answer may go unread while others wait for its memory.
 pub const STALLED_READER_MS: u64 = 2_000;
+/// A task or a message is delivered while the budget for deliveries has this many times its size free. So large ones that
+/// are left unread never hold up smaller ones.
+pub const DELIVERY_ROOM_FACTOR: usize = 8;
+/// The same for a consumer that is at work.
+pub const PREFETCH_ROOM_FACTOR: usize = 12;
+/// How often a delivery looks for that room.
+pub const DELIVERY_RETRY: std::time::Duration = std::time::Duration::from_millis(20);
 /// The memory that an application's connection counts, with its buffers in the kernel.
 pub const CONNECTION_BYTES: usize = 48 * 1024;
 /// What an HTTP/1 connection buffers in each direction, which is also the limit of a request's headers.

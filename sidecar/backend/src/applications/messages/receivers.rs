@@ -12,7 +12,7 @@ use super::address::{ReceiverAddress, Recipient, RequiredRole, ShardKey};
 use super::errors::{member_unknown, not_owner, not_receiving, outcome_unknown, overloaded};
 use super::{Messages, byte_permits};
 use crate::applications::presence::MembershipEnd;
-use crate::base::limits::MESSAGES_QUEUED_MAX;
+use crate::base::limits::{DELIVERY_RETRY, DELIVERY_ROOM_FACTOR, MESSAGES_QUEUED_MAX};
 use crate::base::metering::admit_reply;
 use crate::base::rejections::{invalid, no_room};
 use crate::base::session_state::SessionState;
@@ -78,6 +78,8 @@ pub struct MessageStream {
     address: ReceiverAddress,
     id: u64,
     queue: mpsc::Receiver<u64>,
+    /// The message that waits for room.
+    held_back: Option<u64>,
     ended: watch::Receiver<Option<MembershipEnd>>,
 }
 
@@ -86,10 +88,13 @@ impl MessageStream {
     pub async fn next(&mut self) -> Option<Message> {
         loop {
             let due = async {
-                let id = self.queue.recv().await?;
-                let bytes = self.messages.state().waiting.get(&id).and_then(|it| Some(it.value.as_ref()?.0.len()));
-                self.messages.0.parts.env.budgets.deliveries.room_for(bytes.unwrap_or(0)).await;
-                Some(id)
+                if self.held_back.is_none() {
+                    self.held_back = Some(self.queue.recv().await?);
+                }
+                while !self.messages.has_room_to_deliver(self.held_back?) {
+                    Box::pin(tokio::time::sleep(DELIVERY_RETRY)).await;
+                }
+                self.held_back.take()
             };
             let id = tokio::select! {
                 biased;
@@ -240,7 +245,12 @@ impl Messages {
         let permits = Arc::new(Semaphore::new(MESSAGES_QUEUED_MAX));
         state.receivers.insert(address.clone(), ReceiverQueue { id, messages, permits });
         drop(state);
-        Ok(MessageStream { messages: self.clone(), address, id, queue, ended })
+        Ok(MessageStream { messages: self.clone(), address, id, queue, held_back: None, ended })
+    }
+
+    fn has_room_to_deliver(&self, id: u64) -> bool {
+        let bytes = self.state().waiting.get(&id).and_then(|waiting| Some(waiting.value.as_ref()?.0.len()));
+        bytes.is_none_or(|bytes| self.0.parts.env.budgets.deliveries.can_spare(DELIVERY_ROOM_FACTOR * bytes))
     }
 
     /// Replies to a message.

@@ -1,36 +1,34 @@
 //! Registers a consumer, and ends it with its stream.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
-use coterie_core::command::{Delivery, QueueOp, Reply};
+use coterie_core::command::{QueueOp, Reply, Settlement};
 use coterie_core::{ConsumerId, ErrorCode, MemberId, PartitionId, Rejection, Revision, TaskId, version};
 use coterie_env::Charge;
-use coterie_env::budget::SMALL_BYTES;
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
 use uuid::Uuid;
 
 use super::feed::{LocalConsumer, QueuedTask};
 use super::reports::Departure;
+use super::started_attempts::Attempt;
 use super::{DeliveredTask, Inner, QueueAddress, Tasks};
 use crate::applications::liveness::{Liveness, worker_tolerance_ms};
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome};
 use crate::applications::sessions::client::shutting_down;
 use crate::applications::sessions::{HeldClaim, Session};
 use crate::base::deadline::Deadline;
+use crate::base::limits::{DELIVERY_RETRY, DELIVERY_ROOM_FACTOR, PREFETCH_ROOM_FACTOR};
 use crate::base::rejections::unexpected_reply;
-use crate::base::retry::Backoff;
-
-/// How often a consumer that is at work looks for room for its next task.
-const PREFETCH_RETRY: Duration = Duration::from_millis(20);
+use crate::base::retry::{Backoff, is_transient};
 
 /// A consumer. It lasts as long as its stream.
 pub struct Consumer {
     /// The tasks delivered to it.
     pub tasks: mpsc::UnboundedReceiver<QueuedTask>,
-    /// The task that waits for room or for a keep-alive.
-    held_back: Option<QueuedTask>,
+    /// The tasks before those, which wait for room, for their values or for a keep-alive.
+    held_back: VecDeque<QueuedTask>,
     session: Session,
     guard: ConsumerGuard,
     _silence_watch: Option<DropGuard>,
@@ -45,21 +43,27 @@ impl Consumer {
         let Self { tasks, held_back, session, guard, _silence_watch: _ } = self;
         let delivery = async {
             let _room = loop {
-                if held_back.is_none() {
-                    *held_back = Some(tasks.recv().await?);
+                if held_back.is_empty() {
+                    held_back.push_back(tasks.recv().await?);
                 }
-                let queued = held_back.as_mut()?;
-                let room = guard.reserve(queued.value_bytes, tasks).await;
-                if queued.copy.is_some() || Box::pin(guard.read_value(&mut queued.task.0)).await {
+                let room = guard.reserve(held_back[0].value_bytes, || held_back.len() + tasks.len()).await;
+                if held_back[0].copy.is_some() {
                     break room;
                 }
-                *held_back = None;
+
+                held_back.extend(std::iter::from_fn(|| tasks.try_recv().ok()));
+                Box::pin(guard.read_values(held_back)).await?;
+                if held_back[0].copy.is_some() {
+                    break room;
+                }
+                Box::pin(guard.skip(held_back[0].attempt())).await;
+                held_back.pop_front();
             };
 
             let clock = &guard.tasks.0.env.clock;
             session.status().wait_for(|status| status.valid_until_ms > clock.monotonic_ms()).await.ok()?;
             // The tasks of an ended consumer go to others.
-            held_back.take().filter(|_| !tasks.is_closed()).map(|queued| queued.task)
+            held_back.pop_front().filter(|_| !tasks.is_closed()).map(|queued| queued.task)
         };
         tokio::select! {
             biased;
@@ -79,17 +83,19 @@ struct ConsumerGuard {
 }
 
 impl ConsumerGuard {
-    /// Waits for room for the consumer's next task, which `behind` follow.
+    /// Waits for room for the first of the consumer's `unsent` tasks.
     ///
-    /// A consumer that is at work may leave the task unread until it is done. So it leaves room for the idle ones, on
+    /// A consumer that is at work may leave the task unread until it is done. So it leaves more room for the others, on
     /// whose tasks its work may depend.
-    async fn reserve(&self, bytes: usize, behind: &mpsc::UnboundedReceiver<QueuedTask>) -> Charge {
+    async fn reserve(&self, bytes: usize, unsent: impl Fn() -> usize) -> Charge {
         let deliveries = &self.tasks.0.env.budgets.deliveries;
-        let eighths = if bytes > SMALL_BYTES { 4 } else { 7 };
-        while !deliveries.is_below_eighths(eighths) && self.open_count() > behind.len() + 1 {
-            Box::pin(tokio::time::sleep(PREFETCH_RETRY)).await;
+        let fits = || {
+            deliveries.can_spare(PREFETCH_ROOM_FACTOR * bytes)
+                || deliveries.can_spare(DELIVERY_ROOM_FACTOR * bytes) && self.open_count() <= unsent()
+        };
+        while !fits() {
+            Box::pin(tokio::time::sleep(DELIVERY_RETRY)).await;
         }
-        deliveries.room_for(bytes).await;
         deliveries.charge(bytes)
     }
 
@@ -101,22 +107,45 @@ impl ConsumerGuard {
             .map_or(0, LocalConsumer::open_count)
     }
 
-    /// Reads a value for which there was no room. Returns false if the consumer no longer holds that attempt.
-    async fn read_value(&self, delivery: &mut Delivery) -> bool {
-        let (Inner { env, stopping, .. }, mut backoff) = (&*self.tasks.0, Backoff::default());
-        let before = TaskId(delivery.task.0 - 1);
-        while !stopping.is_cancelled() {
+    /// Reads the value of the first task again, if the consumer still holds that attempt. The other tasks get theirs from the
+    /// same page, as far as there is room. Returns `None` if the sidecar stops.
+    async fn read_values(&self, queued: &mut VecDeque<QueuedTask>) -> Option<()> {
+        let Inner { env, stopping, .. } = &*self.tasks.0;
+        let (before, mut backoff) = (TaskId(queued[0].attempt().0.0 - 1), Backoff::default());
+        let page = loop {
             match self.tasks.read_held(&self.address, self.consumer, before, Deadline::for_request(env)).await {
-                Ok(held) => {
-                    let first = held.and_then(|(_, held)| held.into_iter().next()).map(|(first, _)| first);
-                    let same = first.filter(|first| (first.task, first.attempt) == (delivery.task, delivery.attempt));
-                    return same.map(|same| delivery.value = same.value).is_some();
-                }
+                Ok(page) => break page.map(|(_, page)| page).unwrap_or_default(),
+                Err(_) if stopping.is_cancelled() => return None,
                 Err(rejection) => tracing::debug!(queue = %self.address.queue, %rejection, "read of a task failed"),
             }
             backoff.wait(stopping).await;
+        };
+
+        // The page is in the order of delivery, which need not be that of the IDs.
+        let mut values: BTreeMap<_, _> = page.into_iter().map(|(it, _)| ((it.task, it.attempt), it.value)).collect();
+        for (index, task) in queued.iter_mut().enumerate().filter(|(_, task)| task.copy.is_none()) {
+            match values.remove(&task.attempt()) {
+                Some(value) if index == 0 => task.keep(value, &env.budgets.task_copies),
+                Some(value) => task.keep_if_room(value, &env.budgets.task_copies),
+                None => {}
+            }
         }
-        false
+        Some(())
+    }
+
+    /// Settles an attempt that has ended before the application saw it. It would use the consumer's credit for good.
+    async fn skip(&self, (task, attempt): Attempt) {
+        let Inner { env, router, stopping, .. } = &*self.tasks.0;
+        let mut backoff = Backoff::default();
+        loop {
+            let settle = QueueOp::Settle { task, attempt, settlement: Settlement::Requeued };
+            match self.tasks.write(&self.address, router.mint(), settle, Deadline::for_request(env)).await {
+                Err(rejection) if is_transient(rejection.code) && !stopping.is_cancelled() => {
+                    backoff.wait(stopping).await;
+                }
+                _ => return self.tasks.mark_settled(&self.address, task, attempt),
+            }
+        }
     }
 }
 
@@ -200,7 +229,13 @@ impl Tasks {
 
             match self.set_first_credit(&guard, credit, deadline).await {
                 Ok(()) => {
-                    return Ok(Consumer { tasks, held_back: None, session, guard, _silence_watch: silence_watch });
+                    return Ok(Consumer {
+                        tasks,
+                        held_back: VecDeque::new(),
+                        session,
+                        guard,
+                        _silence_watch: silence_watch,
+                    });
                 }
                 // The session ended between the two writes.
                 Err(rejection) if rejection.code == ErrorCode::ConsumerUnknown && !deadline.passed(&self.0.env) => {}

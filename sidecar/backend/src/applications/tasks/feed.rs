@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use coterie_core::command::{Delivery, DeliveryDetails, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
 use coterie_env::budget::SMALL_BYTES;
@@ -12,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::started_attempts::StartedAttempts;
+use super::started_attempts::{Attempt, StartedAttempts};
 use crate::applications::liveness::Liveness;
 use crate::applications::sessions::SessionStatus;
 use crate::base::buffers::trim_drained;
@@ -35,12 +36,26 @@ pub struct QueuedTask {
 
 impl QueuedTask {
     fn new(mut delivery: Delivery, details: DeliveryDetails, copies: &Budget) -> Self {
-        let value_bytes = delivery.value.len();
-        let fits = if value_bytes > SMALL_BYTES { copies.has_room() } else { value_bytes == 0 || !copies.is_flooded() };
-        if !fits {
-            delivery.value = Default::default();
+        let value = std::mem::take(&mut delivery.value);
+        let mut queued = Self { task: (delivery, details), value_bytes: value.len(), copy: None };
+        queued.keep_if_room(value, copies);
+        queued
+    }
+
+    /// Stores the task's value, unless the budget is used up.
+    pub(super) fn keep_if_room(&mut self, value: Bytes, copies: &Budget) {
+        let fits = if value.len() > SMALL_BYTES { copies.has_room() } else { value.is_empty() || !copies.is_flooded() };
+        if fits {
+            self.keep(value, copies);
         }
-        Self { task: (delivery, details), value_bytes, copy: fits.then(|| copies.charge(value_bytes)) }
+    }
+
+    pub(super) fn keep(&mut self, value: Bytes, copies: &Budget) {
+        (self.copy, self.task.0.value) = (Some(copies.charge(value.len())), value);
+    }
+
+    pub(super) fn attempt(&self) -> Attempt {
+        (self.task.0.task, self.task.0.attempt)
     }
 }
 
