@@ -28,6 +28,8 @@ FIRST_RELEASE := c794394
 # The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=eeb1d3f
 # test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
 RELEASED := c794394 74ec68a eeb1d3f 77f2ad53
+BASELINE := $(lastword $(RELEASED))
+BASELINE_TREE := target/released/$(BASELINE)/source
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -75,9 +77,9 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-neighbour test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-compare bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-neighbour test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
-	patroni test-patroni soak test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
+	patroni test-patroni soak test-release search test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
 MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
@@ -120,6 +122,14 @@ pgo: needs-cargo ## build the sidecar as the image has it, with profile-guided o
 bench: needs-cargo ## the same load on Coterie, etcd and NATS, in alternating rounds: make bench BENCH='--quick --only write'
 	$(with_sidecar) $(RUN_BENCH) -- --sidecar "$$sidecar" $(BENCH)
 
+bench-compare: needs-cargo needs-go ## CPU time, rates and idle memory beside an earlier commit: make bench-compare BASELINE=77f2ad53
+	tests/released/extract.sh $(BASELINE) $(BASELINE_TREE)
+	$(if $(BASELINE_SIDECAR),,cd $(BASELINE_TREE) && $(CARGO) build --release --locked --package coterie-sidecar --target-dir target)
+	$(if $(SIDECAR),,$(CARGO) build --release --package coterie-sidecar)
+	$(CARGO) build --workspace --example compare
+	target/debug/examples/compare --sidecar "$(or $(SIDECAR),target/release/coterie-sidecar)" --baseline $(BASELINE_TREE) \
+		--baseline-sidecar "$(or $(BASELINE_SIDECAR),$(BASELINE_TREE)/target/release/coterie-sidecar)"
+
 bench-scale: needs-cargo ## the cost of joins, lock names, entries and sequences as they accumulate: make bench-scale SCALE='locks --count 200000'
 	$(with_sidecar) $(RUN_BENCH) --example scale -- --sidecar "$$sidecar" $(or $(SCALE),joins)
 
@@ -161,6 +171,9 @@ integration-tests:
 
 test-release: needs-sdks ## every suite in full, with a table at the end; a second run resumes the first
 	tests/release.sh
+
+search: needs-sdks ## look for new faults: fresh seeds, the seeded bugs, fuzzing and the long soak; a second run resumes the first
+	tests/release.sh search
 
 test-portable: needs-cargo ## what also runs on macOS: the unit tests of the laptop's programs, and the conformance suite
 	$(CARGO) build --bin coterie --bin coterie-sidecar
@@ -230,7 +243,7 @@ test-sdks: needs-sdks ## the scenarios that all SDKs share: make test-sdks SDK_L
 sdk-scenarios-%:
 	tests/sdks/test.sh --ignore=test_{sources,calls,values}.py --language=$* $(SDK_SIDECARS:%=--sidecars=%) $(SDK_FLAGS)
 
-test-frameworks: needs-sdks ## replace all replicas of each example application under load: make test-frameworks FRAMEWORKS=node
+test-frameworks: needs-sdks ## roll out each example application under load, and step its clock: make test-frameworks FRAMEWORKS=node
 	$(if $(filter spring,$(FRAMEWORKS)),@$(MAKE) --silent needs-postgresql)
 	$(BUILD)
 	for framework in $(FRAMEWORKS); do tests/frameworks/test.sh -k $$framework; done

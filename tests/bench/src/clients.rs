@@ -11,7 +11,7 @@ use crate::load::{LoadShare, MEMBERS, Samples, Window, Workload};
 use crate::measure::{self, Settings};
 use crate::results::{Op, Run};
 use crate::system::{Cluster, Setup, System, coterie, etcd};
-pub use programs::Programs;
+pub use programs::{Program, Programs};
 
 /// The operations of the table.
 pub const OPS: [Op; 2] = [Op::Write, Op::ReadLinearizable];

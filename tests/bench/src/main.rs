@@ -50,12 +50,15 @@ async fn run(options: &Options) -> Result<()> {
     let mut rounds = Rounds::new(options, binaries, programs)?;
     let failed = rounds.run().await;
     // The results are written even if a later measurement failed.
+    let version = |named: &Option<PathBuf>, default: &str| {
+        named.as_ref().map_or(default.to_owned(), |path| path.display().to_string())
+    };
     let machine = format!(
         "{}, flushes of {}; etcd {}, NATS {}; at the beginning: {started}; at the end: {}",
         kernel(),
         rounds.device()?,
-        etcd::BINARY.version,
-        nats::BINARY.version,
+        version(&options.etcd, etcd::BINARY.version),
+        version(&options.nats_server, nats::BINARY.version),
         machine::describe(),
     );
     write(options, &rounds, &machine)?;

@@ -2,6 +2,9 @@
 //
 // It opens one connection for each endpoint among its arguments, prints "ready", warms up, measures, and prints the
 // latency of each measured operation in nanoseconds, one on a line. The first failed operation ends it with status 1.
+//
+// With -slices, it runs only when asked: for each line of its input it runs for -seconds, and prints how many
+// operations it has completed.
 package main
 
 import (
@@ -13,6 +16,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	coterie "coterie.dev/client/go"
@@ -30,11 +34,12 @@ const (
 
 var (
 	client    = flag.String("client", "go", "go, go_stream or etcd_go")
-	operation = flag.String("operation", "write", "write or read_linearizable")
+	operation = flag.String("operation", "write", "write, read_linearizable, or with the SDK task_cycle")
 	inFlight  = flag.Int("in-flight", 64, "the operations in flight, spread over the connections")
 	warmUp    = flag.Float64("warm-up", 1, "the seconds before the measurement")
 	seconds   = flag.Float64("seconds", 1, "the seconds of the measurement")
 	seed      = flag.Uint64("seed", 1, "the seed for keys and values")
+	inSlices  = flag.Bool("slices", false, "run once for each line of the input")
 )
 
 // All connections share the keys, so that the load itself costs little.
@@ -47,6 +52,8 @@ var (
 type connection struct {
 	put func(ctx context.Context, key int, value []byte) error
 	get func(ctx context.Context, key int) error
+	// submit returns when a worker has acked the task.
+	submit func(ctx context.Context, value []byte) error
 }
 
 func connectCoterie(endpoint string) (connection, error) {
@@ -59,7 +66,22 @@ func connectCoterie(endpoint string) (connection, error) {
 	for _, name := range names("map-%d", mapCount) {
 		maps = append(maps, client.Map(name))
 	}
+	group := client.Group("tasks")
+	queue := group.Queue("tasks")
+	if *operation == "task_cycle" {
+		if _, err := group.Create(context.Background(), nil); err != nil {
+			return connection{}, err
+		}
+		go ackAll(queue)
+	}
 	return connection{
+		submit: func(ctx context.Context, value []byte) error {
+			task, err := queue.Submit(ctx, value)
+			if err == nil {
+				_, err = task.End(ctx)
+			}
+			return err
+		},
 		put: func(ctx context.Context, key int, value []byte) error {
 			_, err := maps[key%mapCount].Put(ctx, keys[key], value)
 			return err
@@ -69,6 +91,20 @@ func connectCoterie(endpoint string) (connection, error) {
 			return err
 		},
 	}, nil
+}
+
+func ackAll(queue *coterie.Queue) {
+	ctx := context.Background()
+	for task, err := range queue.Consume(ctx, *inFlight) {
+		if err != nil {
+			log.Fatalf("consume failed: %v", err)
+		}
+		go func() {
+			if err := task.Ack(ctx); err != nil {
+				log.Fatalf("ack failed: %v", err)
+			}
+		}()
+	}
 }
 
 func connectEtcd(endpoint string) (connection, error) {
@@ -113,10 +149,13 @@ func (s *slot) operate() {
 	defer cancel()
 
 	var err error
-	if key := s.random.IntN(keyCount); *operation == "write" {
+	switch key := s.random.IntN(keyCount); *operation {
+	case "write":
 		err = s.put(ctx, key, s.values[s.random.IntN(valueCount)])
-	} else {
+	case "read_linearizable":
 		err = s.get(ctx, key)
+	case "task_cycle":
+		err = s.submit(ctx, s.values[s.random.IntN(valueCount)])
 	}
 	if err != nil {
 		log.Fatalf("%s failed: %v", *operation, err)
@@ -135,6 +174,23 @@ func (s *slot) run(begin, end time.Time) {
 	}
 }
 
+// runSlice keeps all slots busy for the given seconds, and returns the number of their operations.
+func runSlice(slots []*slot) int64 {
+	end := time.Now().Add(time.Duration(*seconds * float64(time.Second)))
+	var count atomic.Int64
+	var running sync.WaitGroup
+	for _, slot := range slots {
+		running.Go(func() {
+			for time.Now().Before(end) {
+				slot.operate()
+				count.Add(1)
+			}
+		})
+	}
+	running.Wait()
+	return count.Load()
+}
+
 func randomValues() [][]byte {
 	random := rand.New(rand.NewPCG(*seed, 0))
 	values := make([][]byte, valueCount)
@@ -150,7 +206,8 @@ func main() {
 	flag.Parse()
 	clients := map[string]func(string) (connection, error){"go": connectCoterie, "go_stream": connectStream, "etcd_go": connectEtcd}
 	connect := clients[*client]
-	if connect == nil || flag.NArg() == 0 || (*operation != "write" && *operation != "read_linearizable") {
+	isKnown := *operation == "write" || *operation == "read_linearizable" || (*operation == "task_cycle" && *client == "go")
+	if connect == nil || flag.NArg() == 0 || !isKnown {
 		log.Fatal("usage: generator [OPTION…] ENDPOINT…; -help lists the options")
 	}
 
@@ -174,6 +231,12 @@ func main() {
 		}
 	}
 	fmt.Println("ready")
+	if *inSlices {
+		for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+			fmt.Println(runSlice(slots))
+		}
+		return
+	}
 
 	begin := time.Now().Add(time.Duration(*warmUp * float64(time.Second)))
 	end := begin.Add(time.Duration(*seconds * float64(time.Second)))

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::io::AsyncReadExt as _;
+use tokio::process::Child;
 
 use super::{Caller, Client, ClientLoad};
 use crate::load::{Samples, Window};
@@ -26,7 +27,8 @@ const READY: &str = "ready\n";
 /// The generators of the selected callers.
 pub struct Programs(BTreeMap<(Client, bool), Program>);
 
-pub(super) struct Program {
+/// A generator that has been built.
+pub struct Program {
     path: PathBuf,
     arguments: Vec<OsString>,
 }
@@ -104,6 +106,25 @@ fn run(command: &mut Command) -> Result<()> {
 }
 
 impl Program {
+    /// Builds the Go SDK's generator in `directory`, with the SDK of a source tree.
+    pub fn go(tree: &Path, directory: &Path) -> Result<Self> {
+        build_go(Client::Go, &std::path::absolute(tree)?, directory)
+    }
+
+    /// Starts the generator, and waits until it has connected. Its input and output are pipes.
+    pub async fn start(&self, options: &[String], endpoints: &[String]) -> Result<Child> {
+        let mut command = tokio::process::Command::new(&self.path);
+        command.args(&self.arguments).args(options).args(endpoints);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        let mut child = command.spawn().with_context(|| format!("start {}", self.path.display()))?;
+
+        let mut line = [0; READY.len()];
+        let ready = child.stdout.as_mut().context("the generator has no output")?.read_exact(&mut line);
+        let ready = tokio::time::timeout(READY_TIMEOUT, ready).await.context("the generator did not start in time")?;
+        ensure!(ready.is_ok() && line == READY.as_bytes(), "the generator failed at its start; its error is above");
+        Ok(child)
+    }
+
     /// Measures a load with one connection for each of `endpoints`.
     pub(super) async fn measure(
         &self,
@@ -119,15 +140,8 @@ impl Program {
             format!("--seconds={}", settings.length.as_secs_f64()),
             format!("--seed={}", settings.seed),
         ];
-        let mut command = tokio::process::Command::new(&self.path);
-        command.args(&self.arguments).args(options).args(endpoints).stdout(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().with_context(|| format!("start {}", self.path.display()))?;
+        let child = self.start(&options, endpoints).await?;
         let pid = child.id().context("the generator has no process ID")?;
-
-        let mut line = [0; READY.len()];
-        let ready = child.stdout.as_mut().context("the generator has no output")?.read_exact(&mut line);
-        let ready = tokio::time::timeout(READY_TIMEOUT, ready).await.context("the generator did not start in time")?;
-        ensure!(ready.is_ok() && line == READY.as_bytes(), "the generator failed at its start; its error is above");
 
         // This reaps the process, and runs only after its CPU time has been read.
         let samples = async {
