@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
 const (
@@ -50,9 +52,10 @@ type call struct {
 }
 
 func newCall(client *Client, method string, request, response proto.Message) call {
-	route, ok := routes[method]
-	if !ok {
-		panic("coterie: routes lacks " + method)
+	route := routeOf(method)
+	if method == wire.ClusterInfo_Status_FullMethodName {
+		// Its caller wants to know whether the sidecar is there now.
+		route.callPolicy = signals
 	}
 	return call{client: client, method: method, route: route, request: request, response: response}
 }
@@ -204,13 +207,13 @@ func (c *call) sendOnStream(ctx context.Context, deadline time.Time, size int, s
 	if c.byHand != nil && op.result.field == c.field && c.byHand.readResponse(op.result.encoded) {
 		return true, nil
 	}
-	return op.id != 0, op.decode(c.resultField(), c.response)
+	return op.id != 0, op.decode(c.resultField, c.response)
 }
 
 // abandon gives up an operation, and reports whether it was sent.
 func (c *call) abandon(ctx context.Context, op *operation) bool {
 	sent := c.stream.abandon(op, c.isCancellable)
-	if field, response, undo := c.resultField(), c.response, c.undo; sent && undo != nil {
+	if field, response, undo := c.resultField, c.response, c.undo; sent && undo != nil {
 		_ = cleanUp(ctx, func(context.Context) error {
 			if <-op.done; op.decode(field, response) != nil {
 				return nil

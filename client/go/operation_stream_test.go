@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"coterie.dev/client/go/internal/wire"
 )
@@ -63,21 +62,6 @@ func (b heldBatch) reject(t *testing.T, code Code) {
 		results.Results = append(results.Results, &wire.Result{Id: operation.Id, Response: rejection(code, RetryNever).Response})
 	}
 	must(t, b.stream.Send(&results))
-}
-
-func TestEachRouteNamesTheFieldsOfItsMethod(t *testing.T) {
-	file := wire.File_coterie_v1_coterie_proto
-	requests, responses := file.Messages().ByName("Operation").Fields(), file.Messages().ByName("Result").Fields()
-	for fullMethod, route := range routes {
-		service, name, _ := strings.Cut(strings.TrimPrefix(fullMethod, "/coterie.v1."), "/")
-		method := file.Services().ByName(protoreflect.Name(service)).Methods().ByName(protoreflect.Name(name))
-		if route.field == 0 {
-			continue
-		}
-		if requests.ByNumber(route.field).Message() != method.Input() || responses.ByNumber(route.resultField()).Message() != method.Output() {
-			t.Errorf("%s is not field %d", fullMethod, route.field)
-		}
-	}
 }
 
 func TestCallsBeyondTheWindowQueueAndLeaveInOneBatch(t *testing.T) {

@@ -1,11 +1,13 @@
-//! Compares `proto/src/generated` with the output of the build script. `UPDATE=1` rewrites the files.
+//! Compares `proto/src/generated` and the SDKs' tables of methods with the output of the build script. `UPDATE=1` rewrites the files.
 
 use std::fs;
 use std::path::Path;
 
 #[test]
 fn the_committed_code_matches_the_proto_files() {
-    compare(Path::new(env!("OUT_DIR")), &Path::new(env!("CARGO_MANIFEST_DIR")).join("../src/generated"));
+    let (out, repository) = (Path::new(env!("OUT_DIR")), Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+    compare(&out.join("proto"), &repository.join("proto/src/generated"));
+    compare(&out.join("client"), &repository.join("client"));
 }
 
 fn compare(generated: &Path, committed: &Path) {

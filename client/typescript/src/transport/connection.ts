@@ -1,7 +1,7 @@
 import type { OutgoingHttpHeaders } from "node:http2";
 import type { CallOptions, WriteOptions } from "../arguments";
 import { CoterieError, hasCode, isTransient } from "../errors";
-import { Groups, Locks, Maps, Messages, Tasks } from "../generated/methods";
+import { Groups, Maps, Messages, Tasks } from "../generated/methods";
 import { CALL_BACKOFF, STREAM_BACKOFF } from "../retry";
 import { nextTick, now } from "../runtime";
 import { settledWithin, sleep } from "../signals";
@@ -11,6 +11,7 @@ import { Call } from "./call";
 import { Channel, type Purpose, type Target } from "./channel";
 import { EntryOwner } from "./entry-owner";
 import { decode, encode, type Method } from "./fields";
+import { type Lane, LANES } from "./lanes";
 import { afterSending, type EncodedRequest, OperationStream, sidecarTimeoutMs, TIMEOUT_MS_MAX } from "./operations";
 import { StreamStarts } from "./stream-starts";
 import { beginWrite, finishWrite, renumber, toRequestId, type WriteId } from "./write-id";
@@ -24,46 +25,6 @@ export const UPKEEP_TIMEOUT_MS = 1_000;
 export const PAGE = 1_000;
 /** After these, nothing was applied, and a prompt retry may succeed. */
 const RETRYABLE = ["unreachable", "disconnected", "waiting_for_management_group", "overloaded", "shutting_down"];
-
-/** Each lane has its own streams, so that a renewal never queues behind calls to an unavailable partition. */
-type Lane = "calls" | "settlements" | "upkeep" | "waits";
-
-const inLane = (lane: Lane, ...methods: object[]): [object, Lane][] => methods.map((method) => [method, lane]);
-const LANES = new Map([
-  ...inLane(
-    "settlements",
-    Groups.ReleaseShards,
-    Groups.FailShard,
-    Messages.Reply,
-    Tasks.Start,
-    Tasks.Ack,
-    Tasks.Fail,
-    Tasks.Requeue,
-    Tasks.Extend,
-  ),
-  ...inLane(
-    "upkeep",
-    Groups.Self,
-    Groups.SelfShards,
-    Groups.TakeShards,
-    Groups.Release,
-    Groups.Leave,
-    Locks.Renew,
-    Locks.Release,
-    Tasks.Heartbeat,
-    Tasks.Drain,
-  ),
-  ...inLane(
-    "waits",
-    Groups.WaitForMembers,
-    Locks.Acquire,
-    Maps.TakePermits,
-    Maps.WaitForNumber,
-    Messages.Send,
-    Messages.SendToOwner,
-    Tasks.Wait,
-  ),
-]);
 
 const PURPOSES = new Map<string, Purpose>([
   [Groups.Watch.name, "watches"],
@@ -285,8 +246,8 @@ export class Connection {
   }
 
   /** Returns the stream for the next operation of a method. */
-  streamFor(method: object): OperationStream {
-    const lane = LANES.get(method) ?? "calls";
+  streamFor(method: { readonly name: string }): OperationStream {
+    const lane = LANES.get(method.name) ?? "calls";
     for (const stream of this.#lanes[lane]) if (stream.takesMore) return stream;
 
     const stream = new OperationStream(this.open("Operations/Stream"), lane === "waits");

@@ -17,7 +17,7 @@ final class MapWatch<V> extends Watch<Wire.MapEvent> {
 
   MapWatch(DistributedMap<V> map, String prefix, String after, Subscription subscription,
       Consumer<List<MapEvent<V>>> listener) {
-    super(map.caller.transport, Route.WATCH_MAP, after);
+    super(map.caller.transport, Route.WATCH, after);
     this.map = map;
     this.prefix = prefix;
     this.subscription = subscription;

@@ -70,7 +70,7 @@ final class ReleasedSidecar {
 
   /** The watch also reports the longer keys that start with the counter's, which follow it in a snapshot. */
   static CompletableFuture<Void> awaitNumber(Scope scope, Counter counter, LongPredicate accepts) {
-    return new ResumingStream<>(counter.map.caller.transport, Route.WATCH_MAP) {
+    return new ResumingStream<>(counter.map.caller.transport, Route.WATCH) {
       private boolean isInSnapshot;
 
       @Override
