@@ -372,7 +372,7 @@ generate: needs-cargo ## regenerate the CRDs, the OpenAPI document, the referenc
 	$(BUILD)
 	target/debug/coterie-operator crds --write
 	UPDATE=1 $(TEST) --quiet --test reference
-	UPDATE=1 $(TEST) --quiet --lib -- reference openapi table
+	UPDATE=1 $(TEST) --quiet --lib -- reference openapi
 	client/go/generate.sh
 	client/python/generate.sh
 

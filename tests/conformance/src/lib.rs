@@ -7,12 +7,12 @@
 //! | `tests/cluster` | configuration, and members that start, die and move: each test has its own cluster |
 //! | `tests/command_line.rs` | the `coterie` command |
 //!
-//! The name of a test starts with the numbers that it covers: `s21_s23_first_member_to_join_leads`. The `table` module
-//! generates `docs/design/conformance.md` from those names.
+//! The name of a test starts with the numbers that it covers: `s21_s23_first_member_to_join_leads`. The `citations`
+//! module checks that each number has a test.
 
-pub mod harness;
 #[cfg(test)]
-mod table;
+mod citations;
+pub mod harness;
 pub mod tenants;
 pub mod traces;
 pub mod wait;
