@@ -12,18 +12,6 @@ async fn wait_for_members(group: &Group, count: usize) {
 }
 
 #[test]
-fn all_pass_a_barrier_although_each_leaves_at_once() {
-    run(async {
-        let name = unique_name("sdk-barrier");
-        let pass =
-            async |index| client(index).await.group(&name).barrier(3).enter(JoinOptions::default()).await.map(drop);
-        for passed in in_time("all pass", join_all((0..3).map(pass))).await {
-            passed.expect("enter");
-        }
-    });
-}
-
-#[test]
 fn a_barrier_holds_until_it_is_full_and_does_not_count_a_member_that_gave_up() {
     run(async {
         let group = client(0).await.group(unique_name("sdk-barrier-open"));
@@ -56,22 +44,6 @@ fn a_barrier_for_no_members_is_open_even_without_its_group() {
         let barrier = client(0).await.group(unique_name("sdk-barrier-empty")).barrier(0);
         assert!(in_time("the observer passes", barrier.wait()).await.expect("wait").members.is_empty());
         in_time("a member passes", barrier.enter(JoinOptions::default())).await.expect("enter");
-    });
-}
-
-#[test]
-fn a_callback_that_panics_is_called_again() {
-    run(async {
-        let group = client(0).await.group(unique_name("sdk-on-leader"));
-        group.create(None).await.expect("create");
-        let (sender, mut calls) = tokio::sync::mpsc::unbounded_channel();
-        let _subscription = group.on_leader(move |leader, _| {
-            sender.send(leader).expect("the test listens");
-            panic!("expected by the test");
-        });
-        assert_eq!(in_time("the vacancy", calls.recv()).await, Some(None));
-        let leader = group.join(JoinOptions::default()).await.expect("join");
-        assert_eq!(in_time("the leader", calls.recv()).await, Some(Some(leader.id())));
     });
 }
 

@@ -266,12 +266,3 @@ fn an_unknown_group_is_an_error_of_watch_and_view() {
         assert_eq!(error.code(), "group_unknown", "{error}");
     });
 }
-
-#[test]
-fn the_unix_socket_serves_the_same_api() {
-    run(async {
-        let socket = shared_sidecars().await[0].socket();
-        let client = Client::connect(&format!("unix:{}", socket.display())).expect("connect");
-        assert_eq!(client.status().await.expect("status").member, shared_sidecars().await[0].name);
-    });
-}

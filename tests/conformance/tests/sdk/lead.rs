@@ -2,69 +2,36 @@
 
 use std::rc::Rc;
 
-use coterie_client::{Group, JoinOptions, Member, Term};
-use coterie_conformance::{run, shared_sidecars, unique_name};
-use tokio::sync::watch;
+use coterie_client::{Group, JoinOptions, Member};
+use coterie_conformance::{run, unique_name};
+use tokio::sync::Notify;
 
-use crate::connect::{client, code, connect_patiently, in_time};
-use crate::proxy::Proxy;
+use crate::connect::{client, code, in_time};
 
 async fn join(group: &Group) -> Member {
     group.join(JoinOptions::default()).await.expect("join")
 }
 
 #[test]
-fn work_stops_before_the_successor_leads_and_restarts_on_reelection() {
+fn work_need_not_be_send_and_is_dropped_with_the_future_of_lead() {
     run(async {
-        let group = client(0).await.group(unique_name("sdk-lead"));
-        let first = join(&group).await;
-        let second = join(&client(1).await.group(group.name())).await;
+        let member = join(&client(0).await.group(unique_name("sdk-lead"))).await;
         // Running work holds a clone of `work`.
-        let (work, started_terms) = (Rc::new(()), watch::Sender::new(Vec::new()));
-        let leading = first.lead(|term| {
+        let (work, started) = (Rc::new(()), Notify::new());
+        let leading = member.lead(|_| {
             let works = work.clone();
-            started_terms.send_modify(|terms| terms.push(term));
+            started.notify_one();
             async move {
                 std::future::pending::<()>().await;
                 drop(works);
             }
         });
-        let meanwhile = async {
-            let mut started_terms = started_terms.subscribe();
-            let Term(term) = started_terms.wait_for(|terms| terms.len() == 1).await.expect("the sender exists")[0];
-            group.step_down(None, "").await.expect("step down");
-            let next = second.lead(|term| std::future::ready((term, Rc::strong_count(&work))));
-            assert_eq!(
-                next.await.expect("the member leads"),
-                (Term(term + 1), 1),
-                "the first member's work has stopped"
-            );
-            let terms = started_terms.wait_for(|terms| terms.len() == 2).await.expect("the sender exists").clone();
-            assert_eq!(terms, [Term(term), Term(term + 2)]);
-            term
-        };
-        let term = tokio::select! {
-            ended = leading => panic!("the work does not end: {ended:?}"),
-            term = in_time("the first member is elected again", meanwhile) => term,
-        };
-        assert_eq!(Rc::strong_count(&work), 1, "dropping the future stops the work");
-        let next = in_time("the next member leads", second.lead(std::future::ready)).await.expect("the member leads");
-        assert_eq!(next, Term(term + 3));
-    });
-}
 
-#[test]
-fn work_stops_when_the_connection_of_its_membership_breaks() {
-    run(async {
-        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
-        let member = join(&connect_patiently(&proxy.endpoint()).group(unique_name("sdk-lead"))).await;
-        let leading = member.lead(|_| {
-            proxy.cut();
-            std::future::pending::<()>()
-        });
-        let error = in_time("the client is notified", leading).await.expect_err("the membership has ended");
-        assert_eq!(error.code(), "member_unknown", "{error}");
-        assert_eq!(member.guard(), None);
+        tokio::select! {
+            ended = leading => panic!("the work does not end: {ended:?}"),
+            () = in_time("the work starts", started.notified()) => {}
+        }
+        assert_eq!(Rc::strong_count(&work), 1, "dropping the future stops the work");
     });
 }
 

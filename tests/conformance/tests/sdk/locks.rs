@@ -27,27 +27,14 @@ async fn spawn_waiter(lock: &Lock, after: u32) -> tokio::task::JoinHandle<LockGu
 }
 
 #[test]
-fn a_lock_is_granted_in_request_order_through_any_member_with_rising_tokens() {
+fn a_lock_is_not_reentrant_and_a_dropped_guard_releases_it() {
     run(async {
-        let lock = client(0).await.lock(unique_name("sdk-fair"));
+        let lock = client(0).await.lock(unique_name("sdk-guard"));
         assert_eq!(lock.get(Consistency::Linearizable).await.expect("get").token, None);
-        let mut guard = lock.try_acquire().await.expect("a response").expect("the lock is free");
+        let guard = lock.try_acquire().await.expect("a response").expect("the lock is free");
         assert!(guard.is_held() && guard.valid_for() > Duration::ZERO);
         assert!(lock.try_acquire().await.expect("a response").is_none(), "the lock is not reentrant");
-        let mut queue = Vec::new();
-        for index in [1, 2, 0, 1] {
-            let lock_at = client(index).await.lock(lock.name());
-            queue.push(spawn_waiter(&lock_at, u32::try_from(queue.len()).expect("a small number")).await);
-        }
-        for next in queue {
-            let info = wait_for_lock(&lock, "the lock is held", |info| info.token.is_some()).await;
-            assert_eq!(info.token, Some(guard.token()));
-            assert!(!next.is_finished(), "one holder at a time");
-            let before = guard.token();
-            guard.release().await.expect("release");
-            guard = in_time("the waiter holds the lock", next).await.expect("no panic");
-            assert!(guard.token() > before && guard.is_held());
-        }
+
         drop(guard);
         wait_for_lock(&lock, "a guard that is dropped releases", |info| info.token.is_none()).await;
     });
@@ -124,60 +111,6 @@ fn a_lock_that_is_granted_late_in_its_lease_is_renewed_before_it_is_returned() {
         let (valid_until, ()) = tokio::join!(wait, hold);
 
         assert!(valid_until > LEASE * 5 / 4, "the validity ends {valid_until:?} after the request");
-    });
-}
-
-#[test]
-fn a_lock_of_an_application_that_dies_is_released_at_once() {
-    run(async {
-        let endpoint = shared_sidecars().await[0].endpoint();
-        let lock = client(1).await.lock(unique_name("sdk-dies"));
-        let (lock_name, holds) = (lock.name().to_owned(), tokio::sync::oneshot::channel());
-        // Shutting down a runtime closes its connections without a release, like killing a process.
-        let (dies, application) = std::sync::mpsc::channel::<()>();
-        let thread = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-            let runtime = runtime.expect("build a runtime");
-            let guard = runtime
-                .block_on(async { connect_patiently(&endpoint).lock(lock_name).acquire().await.expect("acquire") });
-            holds.0.send(guard.token()).expect("the test waits");
-            application.recv().expect("the test signals the exit");
-            runtime.shutdown_background();
-            drop(guard);
-        });
-        let token = holds.1.await.expect("the client holds the lock");
-        let next = spawn_waiter(&lock, 0).await;
-        let killed = Instant::now();
-        dies.send(()).expect("the application thread runs");
-        let next = in_time("the waiter holds the lock", next).await.expect("no panic");
-        println!("the lock of a dead application was granted to the waiter after {:?}", killed.elapsed());
-        assert!(next.token() > token && killed.elapsed() < Duration::from_millis(SESSION_TIMEOUT_MS));
-        thread.join().expect("no panic");
-    });
-}
-
-#[test]
-fn the_lock_of_a_paused_application_expires_although_its_connection_stays_open() {
-    run(async {
-        let endpoint = shared_sidecars().await[0].endpoint();
-        let lock = client(1).await.lock(unique_name("sdk-paused"));
-        let (lock_name, (holds, held)) = (lock.name().to_owned(), tokio::sync::oneshot::channel());
-        let (resume, paused) = std::sync::mpsc::channel::<()>();
-        let thread = std::thread::spawn(move || {
-            // This runtime runs nothing outside `block_on`, like a paused process.
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("build a runtime");
-            let acquiring = async { connect_patiently(&endpoint).lock(lock_name).acquire().await.expect("acquire") };
-            let guard = runtime.block_on(acquiring);
-            holds.send(guard.token()).expect("the test waits");
-            paused.recv().expect("the test ends the pause");
-            guard.is_held()
-        });
-
-        let token = held.await.expect("the client holds the lock");
-        let next = in_time("the waiter holds the lock", lock.acquire()).await.expect("acquire");
-        assert!(next.token() > token);
-        resume.send(()).expect("the application thread runs");
-        assert!(!thread.join().expect("no panic"), "the paused holder knows of the loss");
     });
 }
 

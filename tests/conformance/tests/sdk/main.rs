@@ -1,8 +1,9 @@
 //! Groups, leadership, maps, locks, task queues and messages in the Rust SDK (D21).
+//!
+//! A case that the shared scenarios of `tests/sdks` show for Rust needs no test here.
 
 mod barriers;
 mod cancellation;
-mod catalog;
 mod connect;
 mod counters;
 mod expiry;

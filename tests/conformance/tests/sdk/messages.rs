@@ -65,20 +65,6 @@ async fn send_when_open<F: Future<Output = SendResult>>(send: impl Fn() -> F) ->
 }
 
 #[test]
-fn a_receiver_for_an_unknown_member_returns_an_error() {
-    run(async {
-        let group = client(0).await.group(unique_name("sdk-crew"));
-        let member = group.join(JoinOptions::default()).await.expect("join");
-        let (id, messages) = (member.id(), group.messages("chat"));
-        member.leave().await.expect("leave");
-        let end = in_time("the request is rejected", messages.receive(id).next())
-            .await
-            .expect("an error rather than the end of the stream");
-        assert_eq!(end.expect_err("no message").code(), "member_unknown");
-    });
-}
-
-#[test]
 fn concurrent_messages_arrive_in_the_order_of_sending() {
     run(async {
         let (here, there) = (client(0).await, client(1).await);

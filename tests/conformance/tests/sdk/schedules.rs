@@ -6,30 +6,14 @@ use coterie_client::{Missed, ScheduleOptions, SubmitOptions};
 use coterie_conformance::{run, unique_name};
 use futures_util::future::try_join_all;
 
-use crate::connect::{client, code, in_time};
+use crate::connect::{client, code};
 
 #[test]
-fn a_schedule_submits_one_task_for_each_due_time() {
+fn a_schedule_needs_its_group() {
     run(async {
-        let group = client(0).await.group(unique_name("sdk-schedule"));
-        let (queue, interval) = (group.queue("ticks"), Duration::from_millis(100));
-        let options = ScheduleOptions::every(interval).grace(Duration::from_secs(600));
-        assert_eq!(code(queue.set_schedule("tick", options.clone(), "").await), "group_unknown");
-        group.create(None).await.expect("create");
-        let first = queue.set_schedule("tick", options, "now").await.expect("set").next_due.expect("a due time");
-
-        let mut consumer = queue.consume(1);
-        for count in 0..3 {
-            let task = in_time("a task", consumer.next()).await.expect("a task").expect("no error");
-            assert_eq!(
-                (task.schedule(), task.due(), &task.value()[..]),
-                (Some("tick"), Some(first + interval * count), &b"now"[..])
-            );
-            task.ack().await.expect("ack");
-        }
-        assert!(queue.schedules().await.expect("list")[0].last_due >= Some(first + interval * 2));
-        assert!(queue.delete_schedule("tick").await.expect("delete"));
-        assert!(!queue.delete_schedule("tick").await.expect("delete"));
+        let queue = client(0).await.group(unique_name("sdk-schedule")).queue("ticks");
+        let hourly = ScheduleOptions::every(Duration::from_secs(3_600));
+        assert_eq!(code(queue.set_schedule("tick", hourly, "").await), "group_unknown");
     });
 }
 
@@ -53,18 +37,5 @@ fn schedules_are_listed_with_their_options_beyond_one_page() {
         assert_eq!(code(queue.set_schedule("a", ScheduleOptions::cron("soon"), "").await), "invalid_argument");
         let delayed = queue.with_options(SubmitOptions { delay: Duration::from_secs(1), ..SubmitOptions::default() });
         assert_eq!(code(delayed.set_schedule("a", options, "").await), "invalid_argument");
-    });
-}
-
-#[test]
-fn a_typed_queue_encodes_the_value_of_a_schedule() {
-    run(async {
-        let group = client(2).await.group(unique_name("sdk-typed-schedule"));
-        group.create(None).await.expect("create");
-        let (queue, options) = (group.queue("ticks"), ScheduleOptions::every(Duration::from_millis(100)));
-        queue.typed::<_, ()>().set_schedule("tick", options, &"all").await.expect("set");
-        let task = in_time("a task", queue.consume(1).next()).await.expect("a task").expect("no error");
-        assert_eq!(&task.value()[..], br#""all""#);
-        queue.delete_schedule("tick").await.expect("delete");
     });
 }

@@ -109,26 +109,7 @@ fn d8_d9_a_task_goes_to_one_member_or_to_everyone_and_reports_each_members_resul
 }
 
 #[test]
-fn resubmitting_a_finished_task_returns_its_result_at_once() {
-    run(async {
-        let group = client(0).await.group(unique_name("sdk-crew"));
-        group.create(None).await.expect("create");
-        let queue = group.queue("mail");
-        let first = queue.submit_once("order 17", "pack").await.expect("submit");
-        let mut consumer = queue.consume(1);
-        let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-        task.reply("packed").await.expect("reply");
-        let again = queue.submit_once("order 17", "pack").await.expect("submit");
-        assert_eq!(again.id(), first.id());
-        // After this, the cluster cannot return the result.
-        group.delete().await.expect("delete");
-        assert_eq!(again.end().await.expect("the task is done").expect("a reply"), "packed");
-        assert_eq!(first.end().await.expect_err("this handle must query the cluster").code(), "task_unknown");
-    });
-}
-
-#[test]
-fn a_consumer_ends_with_its_group_and_one_without_a_group_is_rejected() {
+fn a_consumer_with_an_impossible_credit_is_rejected() {
     run(async {
         let group = client(0).await.group(unique_name("sdk-crew"));
         let mail = group.queue("mail");
@@ -136,56 +117,34 @@ fn a_consumer_ends_with_its_group_and_one_without_a_group_is_rejected() {
             let next = in_time("the request is rejected", mail.consume(credit).next()).await;
             next.expect("an error rather than the end of the stream").expect_err("no task").code().to_owned()
         };
-        assert_eq!(rejected(1).await, "group_unknown");
         group.create(None).await.expect("create");
         assert_eq!([rejected(0).await, rejected(257).await], ["invalid_argument"; 2]);
-        let mut consumer = mail.consume(1);
-        mail.submit("the last").await.expect("submit");
-        let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-        task.ack().await.expect("ack");
-        group.delete().await.expect("delete");
-        let end = in_time("the wait ends", consumer.next()).await;
-        assert!(end.is_none(), "{end:?}");
     });
 }
 
 #[test]
-fn dead_letters_are_listed_and_become_tasks_again_or_are_removed() {
+fn a_dead_letter_is_no_waiting_task_and_a_missing_id_does_not_select_it() {
     run(async {
         let group = client(0).await.group(unique_name("sdk-crew"));
         group.create(None).await.expect("create");
         let queue = group.queue("mail");
-        let mut submitted = Vec::new();
-        for number in 0..101 {
-            submitted.push(queue.submit(number.to_string()).await.expect("submit").id());
-        }
-        let oldest = queue.get().await.expect("get").oldest.expect("tasks are waiting");
+        let id = queue.submit("letter").await.expect("submit").id();
+        let oldest = queue.get().await.expect("get").oldest.expect("a task is waiting");
         let age = SystemTime::now().duration_since(oldest).expect("one machine, one clock");
         assert!(age < Duration::from_secs(60), "{age:?}");
+
         let mut consumer = queue.consume(1);
-        for _ in &submitted {
-            let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-            task.fail("no such address").await.expect("fail");
-        }
-        assert_eq!(queue.get().await.expect("get").oldest, None);
-        let (mut letters, mut dead) = (queue.dead_letters(), Vec::new());
-        while let Some(letter) = letters.next().await {
-            dead.push(letter.expect("a letter"));
-        }
-        assert_eq!(dead.iter().map(|letter| letter.id).collect::<Vec<_>>(), submitted, "more than a page");
-        let (id, value, reason) = (submitted[0], "0".into(), "no such address".to_owned());
-        assert_eq!(dead[0], DeadLetter { id, value, attempts: 1, reason, member: None });
-        assert_eq!(queue.redrive(Some(id)).await.expect("redrive"), 1);
         let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-        assert_eq!((task.id(), task.attempt()), (id, 2));
-        task.ack().await.expect("ack");
+        task.fail("no such address").await.expect("fail");
+        assert_eq!(queue.get().await.expect("get").oldest, None);
+
         for missing in [Some(0), None] {
             assert_eq!(queue.purge(missing).await.expect_err("it does not mean all").code(), "invalid_argument");
             assert_eq!(queue.redrive(missing).await.expect_err("it does not mean all").code(), "invalid_argument");
         }
-        assert_eq!(queue.purge(submitted[1]).await.expect("purge"), 1);
-        assert_eq!(queue.purge_all().await.expect("purge"), 99);
-        assert!(queue.dead_letters().next().await.is_none());
+        let letter = queue.dead_letters().next().await.expect("a dead letter").expect("list");
+        let (value, reason) = ("letter".into(), "no such address".to_owned());
+        assert_eq!(letter, DeadLetter { id, value, attempts: 1, reason, member: None });
     });
 }
 
@@ -239,32 +198,5 @@ fn an_oversized_value_does_not_break_the_shared_stream() {
             assert_eq!(error.code(), "too_large", "{error}");
         }
         assert!(lock.is_held(), "the stream that holds the lock is still open");
-    });
-}
-
-#[test]
-fn waiting_tasks_are_listed_cancelled_and_purged() {
-    run(async {
-        let group = client(0).await.group(unique_name("sdk-crew"));
-        group.create(None).await.expect("create");
-        let queue = group.queue("mail");
-        let first = queue.submit("first").await.expect("submit");
-        let mut consumer = queue.consume(1);
-        let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-        assert!(!queue.cancel(first.id()).await.expect("cancel"), "the task is held");
-        task.requeue_after(Duration::from_secs(3_600)).await.expect("requeue");
-        let mut waiting = queue.waiting_tasks();
-        let listed = waiting.next().await.expect("one task waits").expect("list");
-        assert_eq!(
-            (listed.id, &listed.value[..], listed.delayed, listed.attempts),
-            (first.id(), &b"first"[..], true, 1)
-        );
-        assert!(waiting.next().await.is_none());
-        assert!(queue.cancel(first.id()).await.expect("cancel"));
-        assert!(matches!(first.end().await, Err(Error::TaskFailed { reason }) if reason == "cancelled"));
-        for value in ["held", "ready"] {
-            queue.submit(value).await.expect("submit");
-        }
-        assert_eq!(queue.purge_waiting().await.expect("purge"), 1);
     });
 }

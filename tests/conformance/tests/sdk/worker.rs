@@ -162,56 +162,22 @@ fn a_stopping_worker_finishes_its_running_tasks_and_begins_no_other() {
 }
 
 #[test]
-fn a_handler_that_outlasts_the_grace_is_cancelled_and_its_task_goes_to_another_worker() {
+fn a_handler_that_outlasts_the_grace_is_dropped_before_its_worker_returns() {
     run(async {
         let group = group().await;
-        let last_attempt = SubmitOptions { max_attempts: Some(1), ..SubmitOptions::default() };
-        let submitted = group.queue("work").with_options(last_attempt).submit("").await.expect("submit");
+        group.queue("work").submit("").await.expect("submit");
         let (worker, mut running) = held_worker(&group, 1);
         let mut first = None;
         let stop = async { first = running.recv().await };
         in_time("the worker stops", worker.grace(Duration::from_millis(10)).run_until(stop)).await.expect("no error");
         assert!(first.expect("a handler").1.is_closed());
-
-        let (worker, mut running) = held_worker(&group, 1);
-        let _running = start(worker);
-        let (task, _reply) = in_time("the redelivery", running.recv()).await.expect("a handler");
-        assert_eq!((task.id(), task.attempt()), (submitted.id(), 2));
     });
 }
 
 #[test]
-fn a_handler_keeps_its_task_beyond_the_hold_time() {
+fn a_worker_without_a_handler_is_refused() {
     run(async {
-        let group = group().await;
-        let options = SubmitOptions { hold: Some(Duration::from_secs(3)), ..SubmitOptions::default() };
-        let (worker, mut running) = held_worker(&group, 1);
-        let _running = start(worker);
-        let submitted = group.queue("work").with_options(options).submit("").await.expect("submit");
-        let (_, reply) = in_time("a handler", running.recv()).await.expect("a handler");
-
-        // A later task with the same hold time, which nobody extends, is the clock.
-        let clock = group.queue("clock").with_options(SubmitOptions { max_attempts: Some(1), ..options });
-        let (overdue, mut consumer) = (clock.submit("").await.expect("submit"), clock.consume(1));
-        in_time("the delivery", consumer.next()).await.expect("a task").expect("no error");
-        assert_eq!(code(in_time("the hold time passes", overdue.end()).await), "task_failed");
-        reply.send(1).expect("the handler still runs");
-        assert_eq!(in_time("the reply", submitted.end()).await.expect("done").expect("a reply"), "1");
-    });
-}
-
-#[test]
-fn a_worker_whose_group_is_deleted_cancels_its_handlers_and_fails() {
-    run(async {
-        let group = group().await;
-        let (worker, mut running) = held_worker(&group, 1);
-        let worker = start(worker.grace(Duration::MAX));
-        group.queue("work").submit("").await.expect("submit");
-        let (_, mut reply) = in_time("a handler", running.recv()).await.expect("a handler");
-        group.delete().await.expect("delete");
-        in_time("the handler is cancelled", reply.closed()).await;
-        assert_eq!(code(in_time("the worker stops", worker).await.expect("no panic")), "group_unknown");
-        assert_eq!(code(group.worker().run().await), "invalid_argument");
+        assert_eq!(code(group().await.worker().run().await), "invalid_argument");
     });
 }
 
