@@ -115,6 +115,35 @@ fn a_lock_that_is_granted_late_in_its_lease_is_renewed_before_it_is_returned() {
 }
 
 #[test]
+fn a_lock_of_an_application_that_dies_is_released_at_once() {
+    run(async {
+        let endpoint = shared_sidecars().await[0].endpoint();
+        let lock = client(1).await.lock(unique_name("sdk-dies"));
+        let (lock_name, holds) = (lock.name().to_owned(), tokio::sync::oneshot::channel());
+        // Shutting down a runtime closes its connections without a release, like killing a process.
+        let (dies, application) = std::sync::mpsc::channel::<()>();
+        let thread = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+            let runtime = runtime.expect("build a runtime");
+            let guard = runtime
+                .block_on(async { connect_patiently(&endpoint).lock(lock_name).acquire().await.expect("acquire") });
+            holds.0.send(guard.token()).expect("the test waits");
+            application.recv().expect("the test signals the exit");
+            runtime.shutdown_background();
+            drop(guard);
+        });
+        let token = holds.1.await.expect("the client holds the lock");
+        let next = spawn_waiter(&lock, 0).await;
+        let killed = Instant::now();
+        dies.send(()).expect("the application thread runs");
+        let next = in_time("the waiter holds the lock", next).await.expect("no panic");
+        println!("the lock of a dead application was granted to the waiter after {:?}", killed.elapsed());
+        assert!(next.token() > token && killed.elapsed() < Duration::from_millis(SESSION_TIMEOUT_MS));
+        thread.join().expect("no panic");
+    });
+}
+
+#[test]
 fn a_broken_connection_loses_a_stream_lock_at_once_and_keeps_a_leased_lock() {
     run(async {
         let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
