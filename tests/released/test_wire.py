@@ -12,6 +12,8 @@ from schemas import Direction, Schema, differences
 from support import IS_FIRST_RELEASE, PRESENT, RELEASED, table_rows
 
 BUF_FOUND_CHANGES = 100
+PEER_PROTO = "coterie/peer/v1/peer.proto"
+"""Only sidecars speak it, so its messages and fields may get other names."""
 GAINED_PRESENCE = re.compile(
     r'("(if_revision|ttl_ms)" on message "(PutRequest|DeleteEntryRequest|TouchRequest|AddRequest|EntryChange)"'
     r'|"(if_term|if_config_revision)" on message "(ConfigureGroup|SetMetadata|StepDown)Request"'
@@ -21,13 +23,39 @@ GAINED_PRESENCE = re.compile(
 """A 0 in these fields selected the widest write. Their encoding is the same."""
 
 
-def test_nothing_in_the_proto_files_is_renamed_renumbered_or_removed() -> None:
+def test_nothing_in_the_public_proto_files_is_renamed_renumbered_or_removed() -> None:
     # FILE is buf's strictest category: it protects generated code as well as the binary and JSON encodings.
-    config = json.dumps({"version": "v2", "breaking": {"use": ["FILE"]}})
+    config = json.dumps({"version": "v2", "breaking": {"use": ["FILE"], "ignore": [PEER_PROTO]}})
     command: list[str | Path] = ["buf", "breaking", ".", "--against", RELEASED / "proto", "--config", config]
     done = subprocess.run(command, cwd=PRESENT / "proto", capture_output=True, text=True, check=False)
     assert done.returncode in (0, BUF_FOUND_CHANGES), done.stderr
     assert [line for line in done.stdout.splitlines() if not GAINED_PRESENCE.search(line)] == []
+
+
+def peer_encoding(tree: Path) -> set[str]:
+    """Describes each value that a method carries, by the field numbers that lead to it."""
+    command = ["buf", "build", "--output=-#format=json"]
+    files = json.loads(subprocess.run(command, cwd=tree / "proto", capture_output=True, check=True).stdout)["file"]
+    messages = {f".{file['package']}.{each['name']}": each for file in files for each in file.get("messageType", [])}
+    (service,) = next(file["service"] for file in files if file["name"] == PEER_PROTO)
+
+    def values(path: str, type_name: str) -> Iterator[str]:
+        for field in messages.get(type_name, {}).get("field", []):
+            yield f"{path}.{field['number']}: {field['label']} {field['type']}"
+            yield from values(f"{path}.{field['number']}", field.get("typeName", ""))
+
+    found = set()
+    for method in service["method"]:
+        for side, streams in (("inputType", "clientStreaming"), ("outputType", "serverStreaming")):
+            path = f"{method['name']} {side}{' stream' * method.get(streams, False)}"
+            found |= {path, *values(path, method[side])}
+    return found
+
+
+def test_the_peer_protocol_keeps_its_methods_and_its_encoding() -> None:
+    released = peer_encoding(RELEASED)
+    assert "Hello inputType.2.1: LABEL_OPTIONAL TYPE_STRING" in released
+    assert released - peer_encoding(PRESENT) == set()
 
 
 def operations(tree: Path) -> dict[str, Schema]:
