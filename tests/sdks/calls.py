@@ -71,7 +71,7 @@ def _rust() -> set[str]:
 
 def _typescript() -> set[str]:
     code = _code("typescript/src", "**/*.ts", without=("generated/*", "transport/connection.ts"))
-    transport = _code("typescript/src/transport", "*.ts")
+    transport = _code("typescript/src/transport", "*.ts", without=("lanes.ts",))
     return _calls(r"\b([A-Z]\w+)\.([A-Z]\w+)", code) | _calls(r'"(\w+)/(\w+)"', transport)
 
 
