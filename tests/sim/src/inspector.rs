@@ -49,6 +49,11 @@ pub(crate) async fn inspect(host_run: HostRun) {
                     partition.with_machine(|machine| history.observations().in_sync.record(machine.registry()));
                 checked.unwrap_or_else(|violation| history.clients.record_violation(host, violation));
             }
+            partition.with_machine(|machine| {
+                for ((_, name), schedule) in machine.schedules_due(u64::MAX) {
+                    history.clients.observations().schedules.record_position(name, schedule);
+                }
+            });
             let checked = history.observations().versions.record(host, &id.to_string(), partition.machine_version());
             match checked {
                 Ok(true) => history.note(host, &format!("{id} machine version {}", partition.machine_version())),

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use coterie_core::TaskId;
+use coterie_core::command::Schedule;
 
 /// The names of the schedules, with the time between their due times.
 pub const SCHEDULES: [(&str, u64); 2] = [("interval", 700), ("cron", 1_000)];
@@ -17,19 +19,38 @@ pub struct Schedules {
     pub tasks: BTreeMap<(String, u64), BTreeSet<u64>>,
     /// Whether a schedule was set, and has not been deleted at the end of the run.
     pub is_set: bool,
+    /// How far each schedule had come, by the ID that a task of that revision would have. Only the simulator can see this.
+    positions: BTreeMap<(String, u64), u64>,
 }
 
 impl Schedules {
     /// Returns whether the schedules are deleted, and each gap between delivered due times is longer than the grace.
-    /// A shorter gap must come from leaps of the clock: the schedule has served its two ends on separate visits.
+    /// A shorter gap must come from leaps of the clock: the schedule has left, and served the gap's ends on separate visits.
     pub fn is_drained(&self) -> bool {
         let mut pairs = self.tasks.iter().zip(self.tasks.iter().skip(1));
         !self.is_set
             && pairs.all(|(((first, first_ms), first_tasks), ((next, next_ms), next_tasks))| {
                 let gap_ms = next_ms.saturating_sub(*first_ms);
                 let is_regular = first != next || Some(gap_ms) == period_ms(first) || gap_ms > GRACE_MS;
-                is_regular || !self.are_consecutive(first, first_tasks, next_tasks)
+                is_regular
+                    || !self.are_consecutive(first, first_tasks, next_tasks)
+                    || self.positions_between(first, first_tasks, next_tasks).any(|at_ms| at_ms + GRACE_MS < *next_ms)
             })
+    }
+
+    /// Records a schedule as a replica has it. A brief leap back leaves no task that would show it.
+    pub fn record_position(&mut self, name: &str, schedule: &Schedule) {
+        self.positions.insert((name.to_owned(), TaskId::from_revision(schedule.revision).0), schedule.handled_ms);
+    }
+
+    fn positions_between(
+        &self,
+        schedule: &str,
+        first: &BTreeSet<u64>,
+        next: &BTreeSet<u64>,
+    ) -> impl Iterator<Item = u64> {
+        let is_between = move |id| first.first() < Some(id) && Some(id) < next.first();
+        self.positions.iter().filter(move |((name, id), _)| name == schedule && is_between(id)).map(|(_, at_ms)| *at_ms)
     }
 
     /// Returns whether a schedule has submitted `next` after `first`, and nothing in between.
@@ -85,5 +106,11 @@ mod tests {
         assert!(!delivered(&[(1_000, 1), (3_000, 2)]).is_drained());
         assert!(delivered(&[(3_000, 1), (1_000, 2)]).is_drained());
         assert!(delivered(&[(90_000, 1), (1_000, 2), (92_000, 3)]).is_drained(), "the clock has leapt there twice");
+
+        let mut schedules = delivered(&[(90_000, 1), (92_000, 5)]);
+        schedules.positions.insert(("cron".into(), 2), 91_000);
+        assert!(!schedules.is_drained(), "it has passed over a due time");
+        schedules.positions.insert(("cron".into(), 3), 1_000);
+        assert!(schedules.is_drained(), "the clock has leapt back, and returned");
     }
 }
