@@ -30,7 +30,7 @@ pub(crate) async fn begin(
         return Err(Rejection::new(ErrorCode::InvalidArgument, message));
     };
     validate::known_generation(known)?;
-    let floor = backup.generation_of_successor(known, context.env().clock.wall_ms());
+    let floor = backup.generation_of_successor(known, context.env().majority_wall_ms());
 
     let users = backup.registry().users_to_restore(backup.version());
     let backup = backup.registry();

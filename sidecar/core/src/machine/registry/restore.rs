@@ -63,8 +63,10 @@ impl ClusterRegistry {
 
     fn begin_restore(&mut self, floor: u64, context: &ApplyContext) -> Result<u64, Rejection> {
         self.partition_groups.keys().try_for_each(|name| self.check_empty(name))?;
+        // An unfinished attempt has issued no numbers. A margin for them could put this cluster ahead of the next restore.
+        let next = if self.restoring.is_some() { self.ended_generations + 1 } else { self.next_generation(context) };
         // The counter skips this generation, so nothing but this attempt opens the replicas that it sends.
-        let generation = floor.max(self.next_generation(context));
+        let generation = floor.max(next);
         check_generation(generation + 1, context)?;
         self.partition_groups.clear();
         if context.version >= version::NAMESPACE_MOVES {

@@ -224,3 +224,15 @@ fn a_restore_does_not_finish_after_another_began_or_a_member_restarted() {
     cluster.ok(start_member(2));
     assert!(cluster.rejected(second).message.contains("`m` has restarted"));
 }
+
+#[test]
+fn a_restore_that_is_repeated_on_a_slower_clock_stays_below_the_next_one() {
+    let mut cluster = new_cluster().machine;
+    let mut begin_at = |wall_ms| match apply_at(&mut cluster, wall_ms, first_step()) {
+        Ok(Reply::Count(generation)) => generation,
+        other => panic!("{other:?}"),
+    };
+    let (abandoned, repeated) = (begin_at(TODAY_MS + 100_000), begin_at(TODAY_MS));
+    assert!(abandoned < repeated);
+    assert!(repeated < generation::above(0, TODAY_MS + 600_000));
+}
