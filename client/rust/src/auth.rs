@@ -3,10 +3,11 @@
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
+
+use crate::version_check::CheckedChannel;
 
 /// A channel to the sidecar that adds the API token to each request.
-pub(crate) type AuthChannel = InterceptedService<Channel, BearerToken>;
+pub(crate) type AuthChannel = InterceptedService<CheckedChannel, BearerToken>;
 
 /// Adds the `authorization` header, if a token is configured, and `traceparent`, if the call is traced.
 /// It has no `Debug`, which would show the token.

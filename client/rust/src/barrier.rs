@@ -1,7 +1,5 @@
 //! Waits until a group has a number of members.
 
-use std::time::Duration;
-
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 
@@ -12,7 +10,6 @@ use crate::group::Group;
 use crate::member::Member;
 use crate::member::options::JoinOptions;
 use crate::member::presence::OnDrain;
-use crate::released::BarrierWatch;
 use crate::types::{Consistency, GroupInfo, MemberId, SessionState};
 use crate::watch::GroupPart;
 
@@ -46,19 +43,13 @@ impl Barrier {
     /// # Errors
     /// `member_unknown` if the membership ends during the wait.
     pub async fn enter(&self, options: JoinOptions) -> Result<Member, Error> {
-        if self.members <= 1 {
-            return self.group.join_as(options, OnDrain::Stay).await;
-        }
-        let fallback = BarrierWatch::start_if_needed(&self.group, self.request(None, Duration::from_millis(1))).await?;
-
         let member = self.group.join_as(options, OnDrain::Stay).await?;
+        if self.members <= 1 {
+            return Ok(member);
+        }
+
         let mut session = member.session();
-        let complete = async {
-            match fallback {
-                None => self.group.client().operations().wait(self.request(Some(member.id()), DURATION_MAX)).await,
-                Some(watch) => watch.until_complete(self.members, member.id()).await,
-            }
-        };
+        let complete = self.group.client().operations().wait(self.request(member.id()));
         tokio::select! {
             biased;
             complete = complete => complete?,
@@ -93,14 +84,14 @@ impl Barrier {
         }
     }
 
-    fn request(&self, member: Option<MemberId>, wait: Duration) -> Request {
+    fn request(&self, member: MemberId) -> Request {
         let (group, partition_group) = self.group.address();
         Request::WaitForMembers(v1::WaitForMembersRequest {
             group,
             partition_group,
             members: u32::try_from(self.members).unwrap_or(u32::MAX),
-            member: member.map_or(0, |member| member.0),
-            wait_ms: milliseconds(wait),
+            member: member.0,
+            wait_ms: milliseconds(DURATION_MAX),
         })
     }
 }

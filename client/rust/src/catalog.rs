@@ -95,9 +95,7 @@ impl Client {
         all_pages(|after| async move {
             let ListOptions { partition_group, prefix } = options.clone();
             let message = v1::ListGroupsRequest { partition_group, prefix, after, limit: PAGE_SIZE };
-            let mut page = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
-            // An older sidecar ignores the prefix.
-            page.groups.retain(|group| group.name.starts_with(&options.prefix));
+            let page = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
             Ok((page.groups, page.next_after))
         })
         .await

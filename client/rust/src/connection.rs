@@ -26,6 +26,7 @@ use crate::operations::Operations;
 use crate::request_id::RequestId;
 use crate::resend;
 use crate::traces::CallSpan;
+use crate::version_check::CheckedChannel;
 
 /// The sidecar's default address.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7300";
@@ -140,7 +141,7 @@ impl Client {
         let token = token.map_err(|_| {
             invalid(format!("the API token ({TOKEN_VARIABLE}) has characters that are not allowed in an HTTP header"))
         })?;
-        let channel = AuthChannel::new(channel, BearerToken(token));
+        let channel = AuthChannel::new(CheckedChannel::new(channel), BearerToken(token));
         let slots = ClientIdSlots::new(options.id);
         let (options, entry_owner) = (Arc::new(options), Arc::new(EntryOwner::new()));
         Ok(Self { channel, endpoint: endpoint.into(), options, slots, operations: Arc::default(), entry_owner })

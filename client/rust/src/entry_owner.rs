@@ -47,24 +47,20 @@ impl Drop for EntryOwner {
 }
 
 async fn keep_until(dropped: CancellationToken, mut api: MapsClient<AuthChannel>, owner: v1::EphemeralOwner) {
-    if dropped.run_until_cancelled(keep_open(api.clone(), &owner)).await.is_none() {
-        // After a failure, the sidecar ends the entries by its timeout.
-        let _ = tokio::time::timeout(END_TIMEOUT, api.end_ephemeral(owner)).await;
-    }
+    dropped.run_until_cancelled(keep_open(api.clone(), &owner)).await;
+
+    // After a failure, the sidecar ends the entries by its timeout.
+    let _ = tokio::time::timeout(END_TIMEOUT, api.end_ephemeral(owner)).await;
 }
 
-/// Opens the stream again after each break. Returns if the sidecar is too old for it.
+/// Opens the stream again after each break.
 async fn keep_open(mut api: MapsClient<AuthChannel>, owner: &v1::EphemeralOwner) {
     let mut backoff = Backoff::STREAM;
     loop {
-        match api.keep_ephemeral(owner.clone()).await.map(tonic::Response::into_inner) {
-            Ok(mut stream) => {
-                while let Ok(Some(_)) = stream.message().await {
-                    backoff = Backoff::STREAM;
-                }
+        if let Ok(mut stream) = api.keep_ephemeral(owner.clone()).await.map(tonic::Response::into_inner) {
+            while let Ok(Some(_)) = stream.message().await {
+                backoff = Backoff::STREAM;
             }
-            Err(status) if status.code() == tonic::Code::Unimplemented => return,
-            Err(_) => {}
         }
         backoff.wait().await;
     }

@@ -178,19 +178,14 @@ impl Error {
         Self::rejected("invalid_argument", format!("{field}: {problem}"))
     }
 
-    /// Builds the error for a feature that the sidecar is too old for.
-    pub(crate) fn unsupported(feature: &str) -> Self {
-        Self::rejected("not_in_this_version", format!("the sidecar does not support {feature}: upgrade the sidecar"))
-    }
-
     pub(crate) fn from_status(status: &tonic::Status, kind: CallKind, endpoint: &str) -> Self {
         let header = |key: &str| status.metadata().get(key).and_then(|value| value.to_str().ok());
         let message = status.message().to_owned();
         match (header("coterie-code"), kind) {
             (Some("unknown"), CallKind::Write(request)) => Self::Unknown { request, message },
             _ if message.is_empty() && status.code() == tonic::Code::Unimplemented => {
-                let message = format!("the sidecar at {endpoint} does not support this call: upgrade it");
-                Self::rejected("not_in_this_version", message)
+                let cause = format!("the sidecar at {endpoint} is of an earlier release than this SDK");
+                Self::rejected("not_in_this_version", format!("{cause}: upgrade the sidecar before the SDK"))
             }
             (Some(code), _) => Self::from_failure(v1::Failure {
                 code: code.to_owned(),
@@ -241,12 +236,6 @@ fn root_cause(status: &tonic::Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_call_that_an_older_sidecar_lacks_is_not_retried() {
-        let error = Error::from_status(&tonic::Status::unimplemented(""), CallKind::Read, "unix:/sidecar");
-        assert_eq!((error.code(), error.retry()), ("not_in_this_version", Retry::Never));
-    }
 
     fn status(code: &str, retry: &str) -> tonic::Status {
         let mut status = tonic::Status::unavailable("the cause");

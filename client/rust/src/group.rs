@@ -223,7 +223,7 @@ pub(crate) fn wire_term(term: Option<Term>) -> Result<Option<u64>, Error> {
     wire_condition("if_term", term.map(|term| term.0))
 }
 
-/// Encodes a term or a revision that must still be current. An older sidecar takes 0 for no condition.
+/// Encodes a term or a revision that must still be current.
 fn wire_condition(field: &str, expected: Option<u64>) -> Result<Option<u64>, Error> {
     match expected {
         Some(0) => Err(Error::invalid(field, "is 0; give the expected number, or `None` for no condition")),

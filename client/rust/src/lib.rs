@@ -131,7 +131,6 @@ mod message;
 mod operations;
 mod queue;
 mod reconnect;
-mod released;
 mod request_id;
 mod resend;
 mod resume;
@@ -145,6 +144,7 @@ pub mod testing;
 #[cfg_attr(not(feature = "opentelemetry"), path = "traces_off.rs")]
 mod traces;
 mod types;
+mod version_check;
 mod view;
 mod watch;
 mod worker;

@@ -136,7 +136,7 @@ impl Lock {
     /// # Errors
     /// Fails if the sidecar stays unreachable for [`crate::ClientOptions::timeout`].
     pub async fn acquire(&self) -> Result<LockGuard, Error> {
-        // An older sidecar ends a wait after an hour.
+        // One request waits for at most 366 days.
         loop {
             if let Some(guard) = self.request_lock(Wait::Until(None)).await? {
                 return Ok(guard);
@@ -205,10 +205,11 @@ impl Lock {
     /// Requests the lock, and retries until a response says whether it was granted.
     async fn request_lock(&self, wait: Wait) -> Result<Option<LockGuard>, Error> {
         let operations = self.handle.client.operations();
-        let permit = match wait {
-            Wait::Never => operations.permit(OperationClass::Call(0), operations.deadline()).await?,
-            Wait::Until(_) => operations.waiter_permit().await?,
+        let class = match wait {
+            Wait::Never => OperationClass::Call(0),
+            Wait::Until(_) => OperationClass::Unlimited,
         };
+        let permit = operations.permit(class, operations.deadline()).await?;
         // The ID does not occupy its slot during the wait. If the request expires, it is repeated with a new ID.
         let mut request = self.handle.request.unwrap_or_else(|| operations.mint().request);
         let mut backoff = Backoff::STREAM;
@@ -227,11 +228,6 @@ impl Lock {
             let error = match operations.attempt(attempt).await {
                 Outcome::Response(Response::Acquire(granted), generation) => {
                     let grant = Grant::new(self.handle.clone(), &granted, self.held_by(), generation);
-                    if self.share.is_some() && granted.share == 0 {
-                        // An older sidecar has granted the whole lock. If this fails, dropping the grant retries it.
-                        let _ = grant.release().await;
-                        return Err(Error::unsupported("shares of a lock"));
-                    }
                     let ttl = Duration::from_millis(granted.ttl_ms);
                     match LockGuard::start(grant, sent_at, ttl, operations.timeout()).await {
                         Ok(guard) => return Ok(Some(guard)),

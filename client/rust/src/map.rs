@@ -172,11 +172,6 @@ impl Map {
     /// Deletes `key` if its [`Entry::revision`] equals `revision`. Otherwise changes nothing and returns `None`.
     /// Revision 0 requires that the key does not exist, so it never deletes anything.
     pub async fn delete_if(&self, key: &str, revision: Revision) -> Result<Option<Changed>, Error> {
-        if revision.0 == 0 {
-            // A read, because an older sidecar ignores `if_absent` of a delete and would remove the entry.
-            let found = self.read(key, Consistency::Linearizable).await?;
-            return Ok(found.entry.is_none().then(|| Changed::new(found.revision.0, 0)));
-        }
         none_on_mismatch(self.remove(key, Some(revision.0)).await)
     }
 
@@ -205,16 +200,15 @@ impl Map {
     }
 
     async fn set(&self, key: &str, value: Bytes, at: Option<Revision>) -> Result<Changed, Error> {
-        if self.lifetime != Lifetime::default() {
-            return self.set_expiring(key, value, at).await;
+        if self.lifetime.ephemeral {
+            return self.set_ephemeral(key, value, at).await;
         }
         let (if_revision, if_absent) = (at.map(|revision| revision.0), at == Some(Revision(0)));
         let (map, partition_group) = self.address();
         let bytes = value.len();
         let key = key.to_owned();
-        let fence = self.fence();
-        let put =
-            v1::PutRequest { map, partition_group, key, value, if_revision, if_absent, fence, ..Default::default() };
+        let (fence, ttl_ms, ephemeral) = (self.fence(), self.lifetime.ttl.map(ttl_to_wire), false);
+        let put = v1::PutRequest { map, partition_group, key, value, if_revision, if_absent, fence, ttl_ms, ephemeral };
         match self.write(Request::Put(put), bytes).await? {
             Response::Put(written) => Ok(Changed::new(written.revision, written.previous_revision)),
             _ => Err(Error::Protocol { missing: "revision" }),
@@ -241,17 +235,12 @@ impl Map {
         self.handle.request.is_some()
     }
 
-    /// Gives each further write a new request ID.
-    pub(crate) fn forget_request(&mut self) {
-        self.handle.request = None;
-    }
-
     pub(crate) fn address(&self) -> (String, String) {
         self.handle.address()
     }
 }
 
-/// Encodes a time to live, never as 0: the sidecar of a rolling upgrade may read that as none.
+/// Encodes a time to live. One below a millisecond becomes 1, which the sidecar rejects as too short.
 fn ttl_to_wire(ttl: Duration) -> u64 {
     limit_ms(Some(ttl))
 }

@@ -27,7 +27,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-use uuid::Uuid;
 
 use crate::auth::AuthChannel;
 use crate::backoff::Backoff;
@@ -42,7 +41,7 @@ use state::{Permit, StreamBroken, StreamState};
 mod driver;
 mod state;
 
-/// The limit on ordinary calls in flight. With the other classes, it adds up to a sidecar's limit per stream (1,024).
+/// The limit on ordinary calls in flight. With the other classes, it stays below a sidecar's limit per stream (1,024).
 const CALLS_MAX: usize = 576;
 /// The limit on the values of those calls. With [`SETTLES_KIB_MAX`] it stays below a sidecar's limit per stream (4
 /// MiB), so the sidecar never stops reading.
@@ -51,9 +50,6 @@ const VALUES_KIB_MAX: usize = 2_560;
 /// partition cannot block them.
 const SETTLES_MAX: usize = 128;
 const SETTLES_KIB_MAX: usize = 1_024;
-/// The limit on lock waiters at an older sidecar, which counts them against its limit per stream. Further requests are
-/// rejected, because a permit might never become free.
-const WAITS_MAX: usize = 256;
 /// The limits on messages that await replies. They equal the sidecar's, and do not count against its limit per stream.
 /// Further messages are rejected, because blocking could deadlock two applications that send to each other.
 const MESSAGES_MAX: usize = 512;
@@ -77,7 +73,6 @@ struct Inner {
     timeout: Duration,
     calls: Arc<Semaphore>,
     values: Arc<Semaphore>,
-    waits: Arc<Semaphore>,
     urgent: Arc<Semaphore>,
     settles: Arc<Semaphore>,
     settle_bytes: Arc<Semaphore>,
@@ -168,7 +163,6 @@ impl Operations {
             timeout,
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
             values: Arc::new(Semaphore::new(VALUES_KIB_MAX)),
-            waits: Arc::new(Semaphore::new(WAITS_MAX)),
             urgent: Arc::new(Semaphore::new(URGENT_MAX)),
             settles: Arc::new(Semaphore::new(SETTLES_MAX)),
             settle_bytes: Arc::new(Semaphore::new(SETTLES_KIB_MAX)),
@@ -242,12 +236,9 @@ impl Operations {
         let deadline = self.deadline();
         let permit = self.permit(class, deadline).await?;
         let undo = matches!(class, OperationClass::Message(_)).then(nothing_to_undo);
-        let feature = feature(&request);
         let attempt = Attempt { request, identity: None, permit, send_by: deadline, deadline, undo };
         match self.attempt(attempt).await {
-            Outcome::Response(Response::Failure(failure), _) => {
-                Err(name_missing_feature(Error::from_failure(failure), feature))
-            }
+            Outcome::Response(Response::Failure(failure), _) => Err(Error::from_failure(failure)),
             Outcome::Response(response, _) => Ok(response),
             Outcome::Broken(message) => Err(Error::Disconnected { message }),
             Outcome::NotSent => Err(self.timeout_error(CallKind::Read, None)),
@@ -280,7 +271,7 @@ impl Operations {
             let attempt = Attempt { request, identity, permit, send_by: deadline, deadline, undo: None };
             self.result(self.attempt(attempt).await, kind)
         };
-        resend::until(deadline, attempt).await.map_err(|error| name_missing_feature(error, feature(request)))
+        resend::until(deadline, attempt).await
     }
 
     /// Sends a wait without a time limit, and repeats it after each transient error. Dropping the future cancels it.
@@ -303,9 +294,7 @@ impl Operations {
                     return Ok(());
                 }
                 Ok(_) => return Err(Error::Protocol { missing: "end of the wait" }),
-                Err(error) if error.retry() == Retry::Never => {
-                    return Err(name_missing_feature(error, feature(&request)));
-                }
+                Err(error) if error.retry() == Retry::Never => return Err(error),
                 Err(_) => backoff.wait().await,
             }
             if let Some(read) = &read {
@@ -351,20 +340,6 @@ impl Operations {
             })))
         };
         tokio::time::timeout_at(deadline, take).await.map_err(|_| self.timeout_error(CallKind::Read, None))?
-    }
-
-    /// Acquires the permit of a lock waiter. Only a sidecar that is older than heartbeats needs [`WAITS_MAX`].
-    pub(crate) async fn waiter_permit(&self) -> Result<Permit, Error> {
-        if let Ok(permit) = self.0.waits.clone().try_acquire_owned() {
-            return Ok(Permit(Arc::new(vec![permit])));
-        }
-
-        let probe = Request::Heartbeat(v1::HeartbeatRequest { tag: Uuid::now_v7().into() });
-        match Box::pin(self.read(probe)).await {
-            Ok(_) => Ok(Permit(Arc::default())),
-            Err(error) if error.code() == "not_in_this_version" => Err(too_many_waiters()),
-            Err(error) => Err(error),
-        }
     }
 
     /// Makes one attempt. Dropping the future withdraws an unsent operation, and cancels a sent one if it is
@@ -446,41 +421,6 @@ impl Drop for PendingOperation<'_> {
 /// Makes an operation cancellable whose late response needs no reaction.
 fn nothing_to_undo() -> Undo {
     Box::new(|_, _| ())
-}
-
-/// Explains the error of a sidecar that is older than the operation. It decodes an operation without a request.
-fn name_missing_feature(error: Error, feature: &str) -> Error {
-    match error {
-        Error::Refused(refusal)
-            if refusal.code == "invalid_argument" && refusal.message.starts_with("request: is missing") =>
-        {
-            Error::unsupported(feature)
-        }
-        other => other,
-    }
-}
-
-/// Names what an operation needs of the sidecar.
-fn feature(request: &Request) -> &'static str {
-    let ends = |change: &v1::EntryChange| change.ttl_ms.is_some() || change.ephemeral;
-    match request {
-        Request::Transact(transaction) if !transaction.changes.iter().any(ends) => "transactions",
-        Request::Transact(_) | Request::Touch(_) => "entries that expire",
-        Request::Add(_) => "adding to an entry",
-        Request::SetSchedule(_) | Request::DeleteSchedule(_) | Request::ListSchedules(_) => "schedules",
-        Request::GetShards(_) | Request::SendToOwner(_) => "shards",
-        Request::SubmitInSequence(_) => "sequences",
-        Request::GetFenced(_) => "fenced reads",
-        Request::ConfigureQueue(_) => "the settings of a queue",
-        Request::SetExclusiveSchedule(_) => "schedules that forbid overlap",
-        _ => "this call",
-    }
-}
-
-fn too_many_waiters() -> Error {
-    let message =
-        format!("this client has reached its limit of {WAITS_MAX} waiting lock requests; upgrade the sidecar");
-    Error::Refused(Refusal { code: "limit_reached".to_owned(), message, retry: Retry::Later })
 }
 
 fn too_many_messages() -> Error {

@@ -186,9 +186,7 @@ impl Queue {
         let SubmitOptions { max_attempts, priority, complete_when, delay, retention, hold, to } = self.options;
         let (group, partition_group, queue) = self.address();
         let bytes = value.len();
-        // An older sidecar would ignore the field, but rejects the operation.
-        let operation = if self.sequence.is_some() { Request::SubmitInSequence } else { Request::Submit };
-        let request = operation(v1::SubmitRequest {
+        let request = Request::Submit(v1::SubmitRequest {
             group,
             partition_group,
             queue,

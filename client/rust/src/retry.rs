@@ -112,7 +112,7 @@ impl RetryPolicy {
     }
 
     /// Returns whether another attempt may follow this many failures.
-    pub(crate) fn has_attempts_after(&self, failures: u32) -> bool {
+    fn has_attempts_after(&self, failures: u32) -> bool {
         self.attempts.is_none_or(|attempts| failures < attempts)
     }
 

@@ -39,9 +39,6 @@ impl From<v1::TermRecord> for TermRecord {
 
 impl Group {
     /// Reads the last terms, the latest first, and why each has ended. The read is linearizable.
-    ///
-    /// # Errors
-    /// `not_in_this_version` until the cluster's upgrade is finished.
     pub async fn terms(&self) -> Result<Vec<TermRecord>, Error> {
         let (group, partition_group) = self.address();
         let list = |request| async move { self.client().groups_api().list_terms(request).await };

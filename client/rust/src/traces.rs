@@ -113,11 +113,9 @@ fn method(operation: &v1::Operation) -> &'static str {
         Some(Request::GetShards(_)) => "coterie.v1.Groups/GetShards",
         Some(Request::ReleaseShards(_)) => "coterie.v1.Groups/ReleaseShards",
         Some(Request::SendToOwner(_)) => "coterie.v1.Messages/SendToOwner",
-        Some(Request::SubmitInSequence(_)) => "coterie.v1.Tasks/SubmitInSequence",
         Some(Request::FailShard(_)) => "coterie.v1.Groups/FailShard",
         Some(Request::GetFenced(_)) => "coterie.v1.Maps/GetFenced",
         Some(Request::ConfigureQueue(_)) => "coterie.v1.Tasks/ConfigureQueue",
-        Some(Request::SetExclusiveSchedule(_)) => "coterie.v1.Tasks/SetExclusiveSchedule",
         _ => "coterie.v1.Operations/Stream",
     }
 }

@@ -79,7 +79,7 @@ impl Stream for Watch {
     }
 }
 
-/// What a watch follows. An older sidecar sends the whole group.
+/// What a watch follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupPart {
     Whole,

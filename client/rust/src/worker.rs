@@ -245,7 +245,7 @@ impl Worker {
         ended
     }
 
-    /// Tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
+    /// Tells the sidecar that a consumer stops. If that fails, the stop counts like a crash.
     async fn drain(&self, tag: Uuid) {
         let (operations, request) =
             (self.group.client().operations(), Request::Drain(v1::DrainRequest { tag: tag.into() }));

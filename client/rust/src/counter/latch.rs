@@ -7,7 +7,6 @@ use super::Counter;
 use crate::clock::{DURATION_MAX, milliseconds};
 use crate::error::Error;
 use crate::map::Map;
-use crate::released;
 
 /// A handle to a latch that opens after a number of [`Latch::count_down`] calls, returned by [`Map::latch`]. It is cheap
 /// to clone.
@@ -64,12 +63,7 @@ impl Latch {
             wait_ms: milliseconds(DURATION_MAX),
         };
 
-        match map.client().operations().wait(Request::WaitForNumber(request)).await {
-            Err(error) if released::is_needed_after(&error) => {
-                released::wait_for_number(map, key, |calls| calls >= count).await
-            }
-            ended => ended,
-        }
+        map.client().operations().wait(Request::WaitForNumber(request)).await
     }
 
     fn remaining_after(&self, calls: i64) -> u32 {

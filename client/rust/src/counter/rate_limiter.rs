@@ -9,7 +9,6 @@ use super::Counter;
 use crate::clock::{DURATION_MAX, milliseconds};
 use crate::error::Error;
 use crate::map::Map;
-use crate::released;
 
 /// A handle to a rate limit that all processes share, returned by [`Map::rate_limiter`]. It is cheap to clone.
 ///
@@ -80,17 +79,7 @@ impl RateLimiter {
             fence: map.fence(),
         };
 
-        match map
-            .client()
-            .operations()
-            .wait_while_readable(Request::TakePermits(request), Some(Request::Get(entry)))
-            .await
-        {
-            Err(error) if released::is_needed_after(&error) => {
-                released::take_permits(map.clone(), key, permits.into(), self.limit.into()).await
-            }
-            ended => ended,
-        }
+        map.client().operations().wait_while_readable(Request::TakePermits(request), Some(Request::Get(entry))).await
     }
 
     fn check(&self, permits: u32) -> Result<(), Error> {

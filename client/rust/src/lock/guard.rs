@@ -189,8 +189,7 @@ impl LockRenewer {
             // The sidecar has already dropped the grant.
             self.grant.mark_released();
         } else if lost {
-            // This process has stopped using the lock, so pass it on: an older sidecar keeps a lease after the end of its
-            // stream. Dropping the guard retries a failed release.
+            // This process has stopped using the lock, so pass it on. Dropping the guard retries a failed release.
             let _ = self.grant.release().await;
         }
     }

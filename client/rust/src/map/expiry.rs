@@ -126,9 +126,8 @@ impl Map {
         }
     }
 
-    /// Puts an entry that ends. It is sent as a transaction, which an older sidecar rejects. That sidecar would ignore
-    /// the lifetime of a plain put, and keep the entry for ever.
-    pub(super) async fn set_expiring(&self, key: &str, value: Bytes, at: Option<Revision>) -> Result<Changed, Error> {
+    /// Puts an ephemeral entry. Only a transaction names the entry's owner.
+    pub(super) async fn set_ephemeral(&self, key: &str, value: Bytes, at: Option<Revision>) -> Result<Changed, Error> {
         let condition = at.map(|revision| Condition::revision(key, revision));
         let transacted = self.transact(condition, [Change::put(key, value)]).await?;
         let result = transacted.results.first().ok_or(Error::Protocol { missing: "result" })?;

@@ -213,7 +213,6 @@ impl WatchSource for LeaseWatch {
     fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<PresenceEvent>, Error> {
         Ok(Some(match event.kind {
             Some(Change::SelfState(state)) => PresenceEvent::SelfState(state),
-            // An older sidecar ignores `member` and sends the events of the whole group.
             Some(Change::Left(left)) if left.member == self.member.0 => PresenceEvent::Ended,
             Some(Change::Deleted(_)) => PresenceEvent::Ended,
             Some(Change::Joined(_) | Change::Updated(_) | Change::Left(_)) | None => PresenceEvent::Irrelevant,

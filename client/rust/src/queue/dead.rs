@@ -63,9 +63,6 @@ impl QueueConfig {
 
 impl Queue {
     /// Changes the settings that `config` names, so every process may call it when it starts.
-    ///
-    /// # Errors
-    /// `not_in_this_version` if the sidecar or the cluster is too old for it.
     pub async fn configure(&self, config: QueueConfig) -> Result<(), Error> {
         let ((group, partition_group, queue), QueueConfig { halt_on_dead_letter }) = (self.address(), config);
         let request = v1::ConfigureQueueRequest { group, partition_group, queue, halt_on_dead_letter };

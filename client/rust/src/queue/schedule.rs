@@ -189,9 +189,7 @@ impl Queue {
             forbid_overlap,
         };
 
-        // An older sidecar would ignore the field, but rejects the operation.
-        let operation = if forbid_overlap { Request::SetExclusiveSchedule } else { Request::SetSchedule };
-        match self.write(operation(request), bytes).await? {
+        match self.write(Request::SetSchedule(request), bytes).await? {
             Response::SetSchedule(schedule) => Ok((*schedule).into()),
             _ => Err(Error::Protocol { missing: "schedule" }),
         }

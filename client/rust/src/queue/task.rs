@@ -53,20 +53,17 @@ impl Task {
         self.task.attempt
     }
 
-    /// Returns how many attempts are used, including this one. A redrive starts again at 1. Returns 0 if the sidecar or
-    /// the cluster is too old to tell.
+    /// Returns how many attempts are used, including this one. A redrive starts again at 1.
     pub fn attempts_used(&self) -> u32 {
         self.task.attempts_used
     }
 
-    /// Returns how many attempts are allowed, which a worker's retry policy can lower. Returns 0 if the sidecar or the
-    /// cluster is too old to tell.
+    /// Returns how many attempts are allowed, which a worker's retry policy can lower.
     pub fn max_attempts(&self) -> u32 {
         self.task.max_attempts
     }
 
-    /// Returns how long a consumer may hold the task without an extension; `None` if it has no limit, or the sidecar or
-    /// the cluster is too old to tell.
+    /// Returns how long a consumer may hold the task without an extension; `None` if it has no limit.
     pub fn hold(&self) -> Option<Duration> {
         limit_from_ms(self.task.hold_ms)
     }
@@ -79,11 +76,6 @@ impl Task {
 
     pub(crate) fn heartbeat_timeout(&self) -> Duration {
         Duration::from_millis(self.task.heartbeat_timeout_ms)
-    }
-
-    /// Returns whether the sidecar or the cluster lacks starts, heartbeats, and the reason and policy of a requeue.
-    pub(crate) fn is_from_older_release(&self) -> bool {
-        self.task.max_attempts == 0
     }
 
     /// Returns the name of the task's queue.
@@ -114,14 +106,9 @@ impl Task {
     /// Reports that this consumer begins the task. Await it before you begin. From a consumer's first report on, only
     /// the tasks that it starts use an attempt. A [`crate::Worker`] calls it for you.
     ///
-    /// Does nothing if the sidecar or the cluster is too old for it.
-    ///
     /// # Errors
     /// The same as [`Task::ack`]. Do not begin the task after an error.
     pub async fn start(&self) -> Result<(), Error> {
-        if self.is_from_older_release() {
-            return Ok(());
-        }
         let ((group, partition_group, queue), task, attempt) = (self.queue.address(), self.id(), self.attempt());
         let request = v1::StartRequest { group, partition_group, queue, task, attempt };
         settle(&self.queue, Request::Start(request), 0).await?;
@@ -175,7 +162,7 @@ impl Task {
     }
 
     /// Returns the task to the queue like [`Task::requeue`], and says why the attempt failed. If the task becomes a dead
-    /// letter, that has the first 253 bytes of the last reason. An older sidecar or cluster keeps no reason.
+    /// letter, that has the first 253 bytes of the last reason.
     ///
     /// # Errors
     /// The same as [`Task::ack`].

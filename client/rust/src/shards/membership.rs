@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::owned::ShardTable;
 use super::run::{MessageHandler, ShardRunner};
 use super::shard::ShardMember;
+use crate::backoff;
 use crate::clock::{Deadline, milliseconds};
 use crate::error::{CallKind, Error};
 use crate::loss::{self, LastConfirmation};
@@ -27,7 +28,6 @@ use crate::member::presence::{self, OnDrain, PresenceEvent, PresenceSource, RETR
 use crate::message::{Message, Receiver};
 use crate::supervisor::Scope;
 use crate::types::{MemberId, SessionState};
-use crate::{backoff, released};
 
 /// How long a stop waits for the cluster to confirm the maximum of 0. Before that, a released shard could come back.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -158,7 +158,7 @@ impl ShardMembership {
         self.table.expire(&self.confirmation);
         if let Some(response) = &response {
             self.table.apply(asked, response, &self.confirmation);
-            self.starts_left = response.starts.unwrap_or(released::SHARD_STARTS).saturating_sub(self.started);
+            self.starts_left = response.starts.unwrap_or_default().saturating_sub(self.started);
             interval = match (response.valid_ms, self.table.cursor()) {
                 // A push announces the next promise.
                 (0, _) => SELF_TIMEOUT,

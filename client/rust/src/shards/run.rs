@@ -18,6 +18,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::shard::{Ownership, Shard};
+use crate::backoff;
 use crate::clock::limit_from_ms;
 use crate::error::{Error, panic_message};
 use crate::group::Group;
@@ -25,7 +26,6 @@ use crate::message::Message;
 use crate::operations::OperationClass;
 use crate::supervisor::{RunOutcome, Scope};
 use crate::worker::handler::HandlerError;
-use crate::{backoff, released};
 
 /// The pause before work that has returned is run again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -209,11 +209,8 @@ async fn fail(ownership: &Ownership, error: &HandlerError) -> Option<Duration> {
     let request = v1::FailShardRequest { group, partition_group, member, shard, token, error: error.short_reason() };
 
     ownership.is_given_up.store(true, Ordering::Release);
-    let pause = match send(ownership, Request::FailShard(request)).await {
-        Ok(Response::FailShard(response)) => limit_from_ms(response.retry_ms)?,
-        Err(error) if released::is_needed_after(&error) => RESTART_PAUSE,
-        Ok(_) | Err(_) => return None,
-    };
+    let Ok(Response::FailShard(response)) = send(ownership, Request::FailShard(request)).await else { return None };
+    let pause = limit_from_ms(response.retry_ms)?;
     ownership.is_given_up.store(false, Ordering::Release);
     Some(pause)
 }

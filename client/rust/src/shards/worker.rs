@@ -133,7 +133,6 @@ impl ShardWorker {
     ///
     /// # Errors
     /// - `exists_differently` if the group has another number of shards.
-    /// - `not_in_this_version` if the sidecar or the cluster is too old for shards.
     /// - Those of [`Group::join`] that no retry can mend.
     pub async fn run_until(self, stop: impl Future) -> Result<(), Error> {
         let count = self.options.count;

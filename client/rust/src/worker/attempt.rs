@@ -7,12 +7,11 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::handler::{Handler, HandlerError};
-use super::heartbeat::{Heartbeat, HeartbeatWatch};
+use super::heartbeat::Heartbeat;
 use crate::backoff::repeat;
 use crate::error::{Error, panic_message};
 use crate::loss::{self, LOSS_LOG_TARGET};
 use crate::queue::Task;
-use crate::released;
 use crate::retry::RetryPolicy;
 use crate::supervisor::{RunOutcome, Scope};
 
@@ -35,12 +34,9 @@ impl FailurePolicy {
 
     /// Requeues a task whose attempt has failed, or makes it a dead letter.
     async fn settle(&self, task: Task, error: &HandlerError) -> Result<(), Error> {
-        match self.retry {
-            _ if error.is_permanent() => task.fail(error.short_reason()).await,
-            Some(policy) if task.is_from_older_release() => {
-                released::retry_or_fail(task, policy, error.short_reason()).await
-            }
-            policy => task.requeue_under(policy, error.to_string()).await,
+        match error.is_permanent() {
+            true => task.fail(error.short_reason()).await,
+            false => task.requeue_under(self.retry, error.to_string()).await,
         }
     }
 }
@@ -66,7 +62,7 @@ pub(super) async fn run(
     }
 
     // The heartbeats also cover a start and a settlement that wait for an election.
-    let mut beats = (!task.is_from_older_release()).then(|| heartbeat.subscribe());
+    let mut beats = heartbeat.subscribe();
     if let Err(error) = disconnected.run_until_cancelled(repeat(|| task.start())).await? {
         log(&task, &error, "task start failed, skipping the handler");
         give_back(&task, || task.clone().requeue()).await;
@@ -84,7 +80,7 @@ pub(super) async fn run(
             }
             RunOutcome::Dropped => return None,
         },
-        cause = keep_until_lost(&task, beats.as_mut(), &disconnected) => Err(lost(&task, &cause)),
+        cause = beats.until_lost(&task, &disconnected) => Err(lost(&task, &cause)),
     };
 
     let hangs = !run.shut_down().await;
@@ -99,15 +95,6 @@ pub(super) async fn run(
         }
     }
     hangs.then_some(run)
-}
-
-/// Keeps the task's hold. Returns the cause once this consumer has lost it anyway.
-async fn keep_until_lost(task: &Task, beats: Option<&mut HeartbeatWatch>, disconnected: &CancellationToken) -> String {
-    if let Some(beats) = beats {
-        return beats.until_lost(task, disconnected).await;
-    }
-    let extended = disconnected.run_until_cancelled(released::extend_until_lost(task)).await;
-    extended.map_or(loss::CONSUMER_ENDED, |()| loss::HOLD_ENDED).to_owned()
 }
 
 /// Sends the handler's reply, if it has one.
