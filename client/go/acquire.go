@@ -90,11 +90,6 @@ func (l *Lock) request(ctx context.Context, claim lockClaim, waitMs uint64) (*lo
 	}
 
 	lease := newLockLease(l, granted, call.stream)
-	if claim != wholeLock && granted.Share == 0 {
-		// An older sidecar ignores the claim, and grants the whole lock.
-		_ = lease.Release(ctx) // if this fails, the lease expires
-		return nil, unsupported("shares of a lock (semaphores and read locks)")
-	}
 	if err := lease.start(ctx, newValidity(at, granted.TtlMs)); err != nil {
 		return nil, err
 	}

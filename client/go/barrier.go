@@ -2,7 +2,6 @@ package coterie
 
 import (
 	"context"
-	"errors"
 	"math"
 
 	"coterie.dev/client/go/internal/wire"
@@ -26,21 +25,6 @@ func (b *Barrier) Enter(ctx context.Context, options JoinOptions) (*Member, erro
 	if err := b.validate(); err != nil {
 		return nil, err
 	}
-	member, err := b.enter(ctx, options)
-	if err != nil && member != nil {
-		_ = cleanUp(ctx, member.Leave) // the membership ends even if this fails
-		return nil, err
-	}
-	return member, err
-}
-
-// enter joins and waits. With an error, it returns the member that has joined.
-func (b *Barrier) enter(ctx context.Context, options JoinOptions) (*Member, error) {
-	if err := b.probe(ctx); errors.Is(err, ErrNotInThisVersion) {
-		return b.enterByWatching(ctx, options)
-	} else if err != nil {
-		return nil, err
-	}
 
 	request := b.group.joinRequest(options)
 	request.OutlastsDrain = true
@@ -48,7 +32,12 @@ func (b *Barrier) enter(ctx context.Context, options JoinOptions) (*Member, erro
 	if err != nil {
 		return nil, err
 	}
-	return member, b.waitAs(ctx, member.ID())
+
+	if err := b.waitAs(ctx, member.ID()); err != nil {
+		_ = cleanUp(ctx, member.Leave) // the membership ends even if this fails
+		return nil, err
+	}
+	return member, nil
 }
 
 // Wait waits until the group has n members, or the context ends. It does not join, and it waits for a group that does
@@ -57,11 +46,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	if err := b.validate(); err != nil {
 		return err
 	}
-	err := b.waitAs(ctx, 0)
-	if errors.Is(err, ErrNotInThisVersion) {
-		return b.waitByWatching(ctx)
-	}
-	return err
+	return b.waitAs(ctx, 0)
 }
 
 // waitAs waits until the barrier is open for a member that has entered, or with 0 for an observer.

@@ -17,8 +17,7 @@ import (
 const (
 	// cleanUpGrace is how long a call waits for its cleanup after its context has ended.
 	cleanUpGrace = 250 * time.Millisecond
-	// waitMaxMs is the longest wait that a sidecar accepts for one request. An older sidecar responds after an hour, and
-	// the request is then repeated.
+	// waitMaxMs is the longest wait that a sidecar accepts for one request.
 	waitMaxMs = 366 * 24 * 60 * 60 * 1000
 )
 
@@ -228,6 +227,11 @@ func (c *call) sendUnary(ctx context.Context, deadline time.Time, span span) (se
 	timeout := capToDeadline(c.attemptTimeout, time.Now(), deadline)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	if c.method != wire.ClusterInfo_Status_FullMethodName { // tools read the status of a cluster before its upgrade
+		if err := c.client.version.pass(ctx, c.client.connection); err != nil {
+			return false, err
+		}
+	}
 	ctx = span.inject(withMetadata(ctx, &c.id, "coterie-timeout-ms", fmt.Sprint(sidecarTimeoutMs(timeout))))
 
 	var trailer metadata.MD

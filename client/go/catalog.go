@@ -3,8 +3,6 @@ package coterie
 import (
 	"context"
 	"iter"
-	"slices"
-	"strings"
 
 	"coterie.dev/client/go/internal/wire"
 )
@@ -48,9 +46,7 @@ func (c *Client) Groups(ctx context.Context, options ListOptions) iter.Seq2[Grou
 		page, err := c.groups.List(ctx, &wire.ListGroupsRequest{
 			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
 		})
-		// An older sidecar ignores the prefix.
-		isOther := func(group *wire.Group) bool { return !strings.HasPrefix(group.Name, options.Prefix) }
-		return slices.DeleteFunc(page.GetGroups(), isOther), page.GetNextAfter(), err
+		return page.GetGroups(), page.GetNextAfter(), err
 	})
 }
 

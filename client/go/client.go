@@ -38,6 +38,7 @@ const (
 type Client struct {
 	endpoint    string
 	connection  *grpc.ClientConn
+	version     *versionCheck
 	ids         clientIDSlots
 	groups      wire.GroupsClient
 	tasks       wire.TasksClient
@@ -85,7 +86,9 @@ func Dial(endpoint string) (*Client, error) {
 	} else {
 		return nil, invalid("must start with http:// or unix:")
 	}
+	version := &versionCheck{running: make(chan struct{}, 1)}
 	options := []grpc.DialOption{
+		grpc.WithStreamInterceptor(version.beforeStream),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
@@ -112,6 +115,7 @@ func Dial(endpoint string) (*Client, error) {
 	client := &Client{
 		endpoint:        endpoint,
 		connection:      connection,
+		version:         version,
 		overflow:        make(overflowPacer, 1),
 		ordinaryStream:  streamPool{connection: connection},
 		priorityStreams: streamPool{connection: connection, grows: true},

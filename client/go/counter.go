@@ -36,7 +36,7 @@ func (m *Map) Add(ctx context.Context, key string, by int64, options AddOptions)
 		By: &by, Min: options.Min, Max: options.Max, TtlMs: unlessZero(wireMilliseconds(options.TTL)),
 	})
 	if err != nil {
-		return AddResult{}, nameFeature("adding to an entry (counters, rate limiters and latches)", err)
+		return AddResult{}, err
 	}
 	return AddResult{Sum: added.Value, Revision: Revision(added.Revision), TTL: milliseconds(added.TtlMs)}, nil
 }

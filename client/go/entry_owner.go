@@ -20,7 +20,7 @@ const endEntriesTimeout = time.Second
 type entryOwner struct {
 	mutex sync.Mutex
 	name  string // empty before the first ephemeral entry
-	// keeping ends when the stream stays closed, as with an older sidecar.
+	// keeping ends when the sidecar rejects the stream permanently.
 	keeping context.Context
 	stop    context.CancelFunc
 	isEnded bool

@@ -25,7 +25,8 @@ type Code string
 const (
 	// ErrInvalidArgument means that an argument is invalid. The message names it and the fix.
 	ErrInvalidArgument Code = "invalid_argument"
-	// ErrNotInThisVersion means that the sidecar or the cluster is too old for the request. Nothing was applied.
+	// ErrNotInThisVersion means that the sidecar is of an earlier release than this SDK, or that the request needs the
+	// cluster's upgrade to finish. Nothing was applied.
 	ErrNotInThisVersion Code = "not_in_this_version"
 	// ErrGroupUnknown means that the group does not exist.
 	ErrGroupUnknown Code = "group_unknown"
@@ -158,7 +159,8 @@ func fromStatus(err error, trailer metadata.MD) *Error {
 	grpcStatus := status.Convert(err)
 	code := trailer.Get("coterie-code")
 	if grpcStatus.Code() == codes.Unimplemented && !slices.Contains(code, string(ErrNotInThisVersion)) {
-		return unsupported(unnamedFeature)
+		const message = "the sidecar is of an earlier release than this SDK: upgrade the sidecar before the SDK"
+		return &Error{Code: ErrNotInThisVersion, Message: message, Retry: RetryNever}
 	}
 	if len(code) > 0 {
 		retry := RetryNever
@@ -176,14 +178,14 @@ func fromStatus(err error, trailer metadata.MD) *Error {
 
 // fromFailure converts the error of an operation.
 func fromFailure(failure *wire.Failure) *Error {
-	if isUnknownOperation(failure) {
-		return unsupported(unnamedFeature)
-	}
 	return &Error{Code: Code(failure.Code), Message: failure.Message, Retry: Retry(failure.Retry), nextNumber: failure.NextNumber}
 }
 
 // fromOpening converts the error of a stream that could not be opened.
 func fromOpening(err error) *Error {
+	if failedCheck, ok := errors.AsType[*Error](err); ok {
+		return failedCheck
+	}
 	if errors.Is(err, grpc.ErrClientConnClosing) { // its status code is the same as for a cancelled context
 		return clientClosed()
 	}
@@ -192,23 +194,6 @@ func fromOpening(err error) *Error {
 
 func clientClosed() *Error {
 	return &Error{Code: ErrUnreachable, Message: "the client was closed", Retry: RetryNever}
-}
-
-// unnamedFeature stands for the feature of an unknown method, until [nameFeature] names it.
-const unnamedFeature = "this call"
-
-// unsupported builds the error for a feature that the sidecar is too old to know.
-func unsupported(feature string) *Error {
-	message := "the sidecar does not support " + feature + ": upgrade the sidecar"
-	return &Error{Code: ErrNotInThisVersion, Message: message, Retry: RetryNever}
-}
-
-// nameFeature names the feature in the error for an unknown method. It returns any other error unchanged.
-func nameFeature(feature string, err error) error {
-	if sdkError, ok := err.(*Error); ok && *sdkError == *unsupported(unnamedFeature) {
-		return unsupported(feature)
-	}
-	return err
 }
 
 // invalidArgument builds the error for an argument that this package rejects.

@@ -7,9 +7,6 @@ import (
 	"coterie.dev/client/go/internal/wire"
 )
 
-// expiryFeature names the feature in the error of an older sidecar.
-const expiryFeature = "entries that expire"
-
 // PutOptions holds the lifetime and the condition of a put. With both TTL and Ephemeral, the first to end deletes the
 // entry. With neither, the entry is permanent.
 type PutOptions struct {
@@ -41,16 +38,15 @@ func (m *Map) PutWith(ctx context.Context, key string, value []byte, options Put
 			return 0, invalidArgument("IfAbsent: excludes IfRevision; set one of them")
 		}
 	}
-	isAbsent := options.IfAbsent || options.IfRevision != nil && revision == 0
 
-	if options.TTL == 0 && !options.Ephemeral {
-		return m.put(ctx, &wire.PutRequest{
-			Key: key, Value: value, IfRevision: unlessZero(uint64(revision)), IfAbsent: isAbsent,
-		})
+	if options.Ephemeral { // only a transaction names the entry's owner
+		result, err := m.Transact(ctx, new(Transaction).PutWith(key, value, options))
+		return result.Revision, err
 	}
-	// An older sidecar would ignore the lifetime of a Put, and store the entry for ever. It rejects a transaction.
-	result, err := m.transact(ctx, new(Transaction).PutWith(key, value, options))
-	return result.Revision, nameFeature(expiryFeature, err)
+	return m.put(ctx, &wire.PutRequest{
+		Key: key, Value: value, TtlMs: unlessZero(wireMilliseconds(options.TTL)),
+		IfRevision: unlessZero(uint64(revision)), IfAbsent: options.IfAbsent || options.IfRevision != nil && revision == 0,
+	})
 }
 
 // Expiry says when an entry ends. The zero value stands for a permanent entry.
@@ -87,5 +83,5 @@ func (m *Map) touch(ctx context.Context, key string, ttl time.Duration, revision
 		Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Fence: m.fence.wire(),
 		TtlMs: unlessZero(wireMilliseconds(ttl)), IfRevision: unlessZero(uint64(revision)),
 	})
-	return milliseconds(touched.GetTtlMs()), nameFeature(expiryFeature, err)
+	return milliseconds(touched.GetTtlMs()), err
 }

@@ -22,12 +22,11 @@ func (g *Group) OnLeader(ctx context.Context, callback func(leader MemberID, ter
 		defer close(stopped)
 		var last Elected
 		isFirst := true
-		err := g.follow(ctx, electionOnly, func(change Change) bool {
+		err := g.follow(ctx, func(change Change) {
 			if next, ok := leaderAfter(last, change); ok && (isFirst || next != last) && ctx.Err() == nil {
 				last, isFirst = next, false
 				g.notify(ctx, callback, next)
 			}
-			return true
 		})
 		if isPermanent(err) {
 			failure = err
@@ -69,12 +68,12 @@ func leaderAfter(before Elected, change Change) (Elected, bool) {
 	}
 }
 
-// follow passes the group's changes to handle until that returns false. Unlike a watch, it waits while the group does
-// not exist, and continues with a [Snapshot] once it does.
-func (g *Group) follow(ctx context.Context, part groupPart, handle func(Change) bool) error {
+// follow passes the changes of the group's election to handle. Unlike a watch, it waits while the group does not
+// exist, and continues with a [Snapshot] once it does.
+func (g *Group) follow(ctx context.Context, handle func(Change)) error {
 	exists := false
 	for backoff := newBackoff(); ; backoff.wait(ctx) {
-		for event, err := range g.watch(ctx, part, "") {
+		for event, err := range g.watch(ctx, electionOnly, "") {
 			switch {
 			case errors.Is(err, ErrGroupUnknown) && exists: // it was deleted while the watch was disconnected
 				event.Change = Deleted{}
@@ -89,9 +88,7 @@ func (g *Group) follow(ctx context.Context, part groupPart, handle func(Change) 
 			case Deleted:
 				exists = false
 			}
-			if !handle(event.Change) {
-				return nil
-			}
+			handle(event.Change)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func (g *Group) WatchAfter(ctx context.Context, id string) iter.Seq2[Event, erro
 	return g.watch(ctx, wholeGroup, id)
 }
 
-// groupPart is what a watch follows. An older sidecar sends the whole group.
+// groupPart is what a watch follows.
 type groupPart int
 
 const (

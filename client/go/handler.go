@@ -155,11 +155,7 @@ func (h *queueHandler) run(
 	}}
 
 	err := runs.contain(claim, func(ctx context.Context) (err error) {
-		if task.isFromOlderSidecar() {
-			go keepExtended(ctx, task, lose)
-		} else {
-			defer beats.watch(task, lose)()
-		}
+		defer beats.watch(task, lose)()
 		reply, err = h.handle(ctx, task)
 		return err
 	})
@@ -169,14 +165,10 @@ func (h *queueHandler) run(
 // settleFailure requeues or fails a task.
 func (h *queueHandler) settleFailure(ctx context.Context, task *Task, failure error) error {
 	err := h.repeat(ctx, task, func(ctx context.Context) error {
-		switch {
-		case errors.As(failure, new(permanentError)):
+		if errors.As(failure, new(permanentError)) {
 			return task.Fail(ctx, deadLetterReason(failure))
-		case task.isFromOlderSidecar() && h.retry != nil:
-			return applyRetryPolicy(ctx, task, *h.retry, failure)
-		default:
-			return task.requeue(ctx, &wire.RequeueRequest{Reason: failure.Error(), Retry: h.retry.wire()})
 		}
+		return task.requeue(ctx, &wire.RequeueRequest{Reason: failure.Error(), Retry: h.retry.wire()})
 	})
 	if isRejection(ctx, err) {
 		h.warn(ctx, "task settlement rejected", task, "error", err)

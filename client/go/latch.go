@@ -55,12 +55,8 @@ func (l *Latch) Wait(ctx context.Context) error {
 	request := &wire.WaitForNumberRequest{
 		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: l.done.key, Min: &l.count, WaitMs: waitMaxMs,
 	}
-	err := repeatWait(ctx, "the latch is not open yet", func() error {
+	return repeatWait(ctx, "the latch is not open yet", func() error {
 		_, err := entries.client.maps.WaitForNumber(ctx, request)
 		return err
 	})
-	if errors.Is(err, ErrNotInThisVersion) {
-		return l.done.watchUntil(ctx, func(done int64) bool { return done >= l.count })
-	}
-	return err
 }

@@ -192,7 +192,7 @@ func (l *lockLease) renewLoop() {
 	l.lock.client.logLoss("lock lost", "lock", l.lock.name, "token", l.token, "cause", cause)
 	l.unblockClose()
 
-	// The sidecar may still hold the lease, as an older one does after a broken stream. If this fails, the lease expires.
+	// The sidecar may still hold the lease. If this fails, the lease expires.
 	_ = l.sendRelease(l.lifetime)
 }
 

@@ -115,7 +115,7 @@ func (m *Map) GetFenced(ctx context.Context, key string) (Entry, error) {
 	request := &wire.GetFencedRequest{Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Fence: m.fence.wire()}
 	response, err := m.client.maps.GetFenced(ctx, request)
 	if err != nil {
-		return Entry{}, nameFeature("fenced reads", err)
+		return Entry{}, err
 	}
 	found, _, err := m.foundEntry(key, response)
 	return found, err

@@ -42,7 +42,7 @@ func (m *Messages) SendToOwner(ctx context.Context, key string, value []byte) ([
 	response, err := m.group.client.messages.SendToOwner(ctx, &wire.SendToOwnerRequest{
 		Group: m.group.name, PartitionGroup: m.group.partitionGroup, Key: key, Connection: m.connection, Value: value,
 	})
-	return response.GetReply(), nameFeature("shards", err)
+	return response.GetReply(), err
 }
 
 // Answer is one member's result of [Messages.SendToAll].

@@ -2,17 +2,14 @@ package coterie
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"coterie.dev/client/go/internal/wire"
@@ -23,15 +20,14 @@ func dialMock(t testing.TB, register func(*grpc.Server)) *Client {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	// A sidecar responds to an unknown method in this way.
-	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
-		stream.SetTrailer(metadata.Pairs("coterie-code", "not_found", "coterie-retry", "never"))
-		return status.Error(codes.Unimplemented, "")
-	}))
+	server := grpc.NewServer()
 	register(server)
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
-	return dialTo(t, "http://"+listener.Addr().String())
+
+	client := dialTo(t, "http://"+listener.Addr().String())
+	client.version.hasPassed.Store(true)
+	return client
 }
 
 // mockOperations serves the stream of operations with a function that gets each batch.
@@ -52,8 +48,8 @@ func (m *mockOperations) Stream(stream wire.Operations_StreamServer) error {
 	}
 }
 
-// respondWith registers a stream of operations that responds to each at once. Where respond returns nil, it responds like
-// a sidecar that is too old for the operation.
+// respondWith registers a stream of operations that responds to each at once. Where respond returns nil, it rejects
+// the operation.
 func respondWith(server *grpc.Server, respond func(*wire.Operation) *wire.Result) {
 	wire.RegisterOperationsServer(server, &mockOperations{serve: func(stream wire.Operations_StreamServer, batch []*wire.Operation) error {
 		var results wire.ResultBatch
@@ -61,7 +57,6 @@ func respondWith(server *grpc.Server, respond func(*wire.Operation) *wire.Result
 			result := respond(operation)
 			if result == nil {
 				result = rejection(ErrInvalidArgument, RetryNever)
-				result.GetFailure().Message = "request: is missing, or not known to this version"
 			}
 			result.Id = operation.Id
 			results.Results = append(results.Results, result)
@@ -77,67 +72,6 @@ func dialResponder(t testing.TB, respond func(*wire.Operation) *wire.Result) *Cl
 
 func rejection(code Code, retry Retry) *wire.Result {
 	return &wire.Result{Response: &wire.Result_Failure{Failure: &wire.Failure{Code: string(code), Retry: string(retry)}}}
-}
-
-func mustNameFeature(t *testing.T, feature string, err error) {
-	t.Helper()
-	mustFail(t, err, ErrNotInThisVersion)
-	if !strings.Contains(err.Error(), feature) || !strings.Contains(err.Error(), "upgrade the sidecar") || !isPermanent(err) {
-		t.Errorf("the error for %s is %v", feature, err)
-	}
-}
-
-func TestAnOlderSidecarRejectsEachFeatureByName(t *testing.T) {
-	var puts atomic.Uint64
-	client, ctx := dialResponder(t, func(operation *wire.Operation) *wire.Result {
-		if operation.GetPut() == nil {
-			return nil
-		}
-		// It would ignore the put's lifetime.
-		return &wire.Result{Response: &wire.Result_Put{Put: &wire.PutResponse{Revision: puts.Add(1)}}}
-	}), within(t)
-	entries, queue := client.Map("map"), client.Group("group").Queue("queue")
-	mustNameFeature(t, "expire", errorOf(entries.PutWith(ctx, "key", nil, PutOptions{TTL: time.Second})))
-	mustNameFeature(t, "expire", errorOf(entries.PutWith(ctx, "key", nil, PutOptions{Ephemeral: true})))
-	mustNameFeature(t, "expire", errorOf(entries.Touch(ctx, "key", 0)))
-	mustNameFeature(t, "transactions", errorOf(entries.Transact(ctx, new(Transaction).Delete("key"))))
-	mustNameFeature(t, "counters", errorOf(entries.Counter("key").Add(ctx, 1)))
-	mustNameFeature(t, "rate limiters", entries.RateLimiter("key", 1, time.Second).Acquire(ctx, 1))
-	mustNameFeature(t, "latches", errorOf(entries.Latch("key", 1).CountDown(ctx)))
-	mustNameFeature(t, "schedules", errorOf(queue.SetSchedule(ctx, "daily", nil, ScheduleOptions{Cron: "@daily"})))
-	mustNameFeature(t, "schedules", errorOf(queue.DeleteSchedule(ctx, "daily")))
-	mustNameFeature(t, "overlap", errorOf(queue.SetSchedule(ctx, "daily", nil, ScheduleOptions{Cron: "@daily", ForbidOverlap: true})))
-	mustNameFeature(t, "queue settings", errorOf(queue.Configure(ctx, QueueConfig{})))
-	mustNameFeature(t, "fenced reads", errorOf(entries.Fenced(Fence{Lock: "lock", Token: 1}).GetFenced(ctx, "key")))
-	mustFail(t, errorOf(entries.GetFenced(ctx, "key")), ErrInvalidArgument)
-	var listed error
-	for _, listed = range queue.Schedules(ctx) {
-	}
-	mustNameFeature(t, "schedules", listed)
-	if puts.Load() != 0 {
-		t.Error("an entry was stored without its lifetime")
-	}
-	must(t, errorOf(entries.PutWith(ctx, "key", nil, PutOptions{IfAbsent: true}))) // needs nothing new
-}
-
-func TestAWholeLockFromAnOlderSidecarIsNotTakenForAShare(t *testing.T) {
-	released := make(chan uint64, 1)
-	client := dialResponder(t, func(operation *wire.Operation) *wire.Result {
-		if release := operation.GetReleaseLock(); release != nil {
-			released <- release.Token
-			return &wire.Result{Response: &wire.Result_ReleaseLock{}}
-		}
-		return &wire.Result{Response: &wire.Result_Acquire{Acquire: &wire.AcquireResponse{Token: 7, TtlMs: 5000}}}
-	})
-	for _, acquire := range []func() (*Share, error){
-		func() (*Share, error) { return client.Semaphore("lock", 3).Acquire(within(t), 1) },
-		func() (*Share, error) { return client.ReadWriteLock("lock").TryRead(within(t)) },
-	} {
-		mustNameFeature(t, "semaphores", errorOf(acquire()))
-		if token := awaitItem(t, released); token != 7 {
-			t.Errorf("token %d was released", token)
-		}
-	}
 }
 
 // interruptedMaps breaks its first watch inside a transaction, and interrupts another transaction with a resync.
@@ -199,7 +133,7 @@ type forgetfulTasks struct {
 
 func (f *forgetfulTasks) Consume(_ *wire.ConsumeRequest, stream wire.Tasks_ConsumeServer) error {
 	for id, next := range []<-chan struct{}{f.drained, stream.Context().Done()} {
-		task := &wire.Task{Task: uint64(id + 1), Attempt: 1, Value: []byte("0")}
+		task := &wire.Task{Task: uint64(id + 1), Attempt: 1, Value: []byte("0"), HeartbeatTimeoutMs: 60_000}
 		if err := stream.Send(&wire.ConsumeResponse{Kind: &wire.ConsumeResponse_Task{Task: task}}); err != nil {
 			return err
 		}
@@ -209,6 +143,9 @@ func (f *forgetfulTasks) Consume(_ *wire.ConsumeRequest, stream wire.Tasks_Consu
 }
 
 func (f *forgetfulTasks) respond(operation *wire.Operation) *wire.Result {
+	if operation.GetStart() != nil {
+		return &wire.Result{Response: &wire.Result_Start{}}
+	}
 	if operation.GetDrain() == nil {
 		return nil
 	}
@@ -258,27 +195,6 @@ func mockWorker(t *testing.T, respond func(*wire.Operation) *wire.Result, tasks 
 		respondWith(server, respond)
 	})
 	return client.Group("group").Worker(WorkerOptions{Grace: -1, Logger: silent})
-}
-
-func TestWithAnOlderSidecarAPolicyDoesNotCountTheJumpsOfAttempts(t *testing.T) {
-	for attempt, isLast := range map[uint32]bool{attemptsJump + 1: false, 4*attemptsJump + 1: false, attemptsJump + 2: true} {
-		settled := make(chan *wire.Operation, 1)
-		worker := mockWorker(t, func(operation *wire.Operation) *wire.Result {
-			if operation.GetRequeue() == nil && operation.GetFail() == nil {
-				return nil
-			}
-			settled <- operation
-			return rejection(ErrTaskUnknown, RetryNever)
-		}, &wire.Task{Task: 1, Attempt: attempt})
-		options := HandlerOptions{Retry: &RetryPolicy{Attempts: 2, FirstPause: time.Second, Jitter: -1}}
-		Handle(worker, "tasks", options, func(context.Context, *Task, int) (int, error) { return 0, errors.New("no") })
-		runWorker(t, worker)
-
-		got := awaitItem(t, settled)
-		if isLast && got.GetFail().GetReason() != "no" || !isLast && got.GetRequeue().GetDelayMs() != 1000 {
-			t.Errorf("attempt %d was settled with %v", attempt, got)
-		}
-	}
 }
 
 func TestAWorkerSkipsARejectedStartAndCancelsALostTaskAndSettlesBoth(t *testing.T) {

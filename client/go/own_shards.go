@@ -164,5 +164,5 @@ func (r *shardRunner) take(ctx context.Context, member *Member, most int, delay 
 	}
 
 	_, err := r.group.client.groups.TakeShards(ctx, request)
-	return nameFeature("shards", err)
+	return err
 }

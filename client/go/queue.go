@@ -129,18 +129,13 @@ func (q *Queue) submit(ctx context.Context, key string, value []byte) (*Submitte
 		return nil, invalidArgument("sequence: is empty; give a name, or submit without InSequence")
 	}
 
-	submit := q.group.client.tasks.Submit
-	if q.options.Sequence != "" {
-		submit = q.group.client.tasks.SubmitInSequence // an older sidecar would ignore the field
-	}
-
 	var member *uint64
 	if q.options.Member != nil {
 		id := uint64(q.options.Member.memberID())
 		member = &id
 	}
 
-	state, err := submit(ctx, &wire.SubmitRequest{
+	state, err := q.group.client.tasks.Submit(ctx, &wire.SubmitRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name,
 		Value:        value,
 		CompleteWhen: q.options.CompleteWhen.wire(),
@@ -156,7 +151,7 @@ func (q *Queue) submit(ctx context.Context, key string, value []byte) (*Submitte
 		Sequence:     q.options.Sequence,
 	})
 	if err != nil {
-		return nil, nameFeature("sequences", err)
+		return nil, err
 	}
 	submitted := q.Submitted(state.Task)
 	if hasEnded(state) {
@@ -208,7 +203,7 @@ func (q *Queue) Configure(ctx context.Context, config QueueConfig) (QueueInfo, e
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, HaltOnDeadLetter: config.HaltOnDeadLetter,
 	})
 	if err != nil {
-		return QueueInfo{}, nameFeature("queue settings", err)
+		return QueueInfo{}, err
 	}
 	return queueInfo(found), nil
 }
@@ -362,12 +357,10 @@ func (t *Task) ID() uint64 { return t.task.Task }
 // work. The number is a fencing token and may jump, so count with [Task.AttemptsUsed].
 func (t *Task) Attempt() int { return int(t.task.Attempt) }
 
-// AttemptsUsed returns how many attempts are used, including this one. It is 0 if the sidecar or the cluster is too old
-// to tell.
+// AttemptsUsed returns how many attempts are used, including this one.
 func (t *Task) AttemptsUsed() int { return int(t.task.AttemptsUsed) }
 
-// MaxAttempts returns how many attempts the task may use, which [HandlerOptions.Retry] can lower. It is 0 if the sidecar or
-// the cluster is too old to tell.
+// MaxAttempts returns how many attempts the task may use, which [HandlerOptions.Retry] can lower.
 func (t *Task) MaxAttempts() int { return int(t.task.MaxAttempts) }
 
 // Schedule returns the name of the schedule that submitted the task, or "" if a producer did.
@@ -395,12 +388,8 @@ func (t *Task) Fence() Fence {
 }
 
 // Start reports that you begin the task. From a consumer's first Start on, only the tasks that it starts use an attempt,
-// so a crash costs the others none. Begin only after Start has succeeded. A [Worker] calls it for you. With a sidecar or
-// a cluster that is too old, it does nothing.
+// so a crash costs the others none. Begin only after Start has succeeded. A [Worker] calls it for you.
 func (t *Task) Start(ctx context.Context) error {
-	if t.isFromOlderSidecar() {
-		return nil
-	}
 	group := t.queue.group
 	_, err := group.client.tasks.Start(ctx, &wire.StartRequest{
 		Group: group.name, PartitionGroup: group.partitionGroup, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,

@@ -51,8 +51,6 @@ func (r *RateLimiter) Acquire(ctx context.Context, n int64) error {
 	for backoff := newBackoff(); ctx.Err() == nil; backoff.wait(ctx) {
 		_, err := entries.client.maps.TakePermits(ctx, request)
 		switch {
-		case errors.Is(err, ErrNotInThisVersion):
-			return r.acquireByWatching(ctx, n)
 		case err == nil || isPermanent(err):
 			return err
 		case ctx.Err() == nil:

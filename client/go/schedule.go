@@ -8,9 +8,6 @@ import (
 	"coterie.dev/client/go/internal/wire"
 )
 
-// schedulesFeature names the feature in the error of an older sidecar.
-const schedulesFeature = "schedules"
-
 // ScheduleOptions holds the due times of a schedule and the options of its tasks. Set Cron or Interval.
 type ScheduleOptions struct {
 	// Cron is minute, hour, day, month and weekday, as in "30 2 * * MON-FRI", or a name such as "@daily". With six
@@ -89,12 +86,7 @@ func schedule(found *wire.Schedule) Schedule {
 // same times neither repeats nor skips a due time, so every process may set it when it starts. The options of
 // [Queue.WithOptions] do not apply.
 func (q *Queue) SetSchedule(ctx context.Context, name string, value []byte, options ScheduleOptions) (Schedule, error) {
-	send, feature := q.group.client.tasks.SetSchedule, schedulesFeature
-	if options.ForbidOverlap { // an older sidecar would ignore the field
-		send, feature = q.group.client.tasks.SetExclusiveSchedule, "schedules that forbid overlap"
-	}
-
-	set, err := send(ctx, &wire.SetScheduleRequest{
+	set, err := q.group.client.tasks.SetSchedule(ctx, &wire.SetScheduleRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Schedule: name,
 		Cron:        options.Cron,
 		TimeZone:    options.TimeZone,
@@ -110,7 +102,7 @@ func (q *Queue) SetSchedule(ctx context.Context, name string, value []byte, opti
 		ForbidOverlap: options.ForbidOverlap,
 	})
 	if err != nil {
-		return Schedule{}, nameFeature(feature, err)
+		return Schedule{}, err
 	}
 	return schedule(set), nil
 }
@@ -120,7 +112,7 @@ func (q *Queue) DeleteSchedule(ctx context.Context, name string) (bool, error) {
 	deleted, err := q.group.client.tasks.DeleteSchedule(ctx, &wire.DeleteScheduleRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Schedule: name,
 	})
-	return deleted.GetDeleted(), nameFeature(schedulesFeature, err)
+	return deleted.GetDeleted(), err
 }
 
 // Schedules yields the queue's schedules in name order. The list is read page by page, so it may reflect concurrent
@@ -131,6 +123,6 @@ func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 			Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
 		})
 		found := page.GetSchedules()
-		return found, lastIfMore(found, page.GetMore()).GetName(), nameFeature(schedulesFeature, err)
+		return found, lastIfMore(found, page.GetMore()).GetName(), err
 	})
 }

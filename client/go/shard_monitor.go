@@ -102,7 +102,7 @@ func (o *ownedShards) query(at instant, request *wire.SelfShardsRequest) time.Du
 		cause = causeNoQuorum
 	}
 	o.update(cause, func() { o.apply(at, report) })
-	o.pacer.allow(allowedStarts(report), started)
+	o.pacer.allow(report.GetStarts(), started)
 	return confirmationInterval(milliseconds(report.ValidMs))
 }
 

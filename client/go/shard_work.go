@@ -2,7 +2,6 @@ package coterie
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -204,9 +203,6 @@ func (p *shardPeriod) fail(failure error) {
 		pause = milliseconds(response.GetRetryMs())
 		return err
 	})
-	if errors.Is(err, ErrNotInThisVersion) {
-		pause = olderSidecarRetryPause
-	}
 	sleep(member.lifetime, pause)
 
 	owned.mu.Lock()

@@ -199,9 +199,10 @@ func (openGroups) JoinStream(_ *wire.JoinRequest, stream wire.Groups_JoinStreamS
 	return err
 }
 
-// mockOwner owns two shards of a sidecar that always lists both, does not pace, and responds to FailShard with fail.
+// mockOwner owns two shards of a sidecar that always lists both, and responds to FailShard with fail.
 func mockOwner(t *testing.T, fail func() *wire.Result) <-chan shardCall {
 	owned := &wire.OwnedShards{Whole: true, ValidMs: 60_000, Shards: []*wire.OwnedShard{{Token: 1}, {Shard: 1, Token: 1}}}
+	owned.Starts = new(uint32(shardsMax))
 	client := dialMock(t, func(server *grpc.Server) {
 		wire.RegisterGroupsServer(server, openGroups{})
 		respondWith(server, func(operation *wire.Operation) *wire.Result {
@@ -218,13 +219,6 @@ func mockOwner(t *testing.T, fail func() *wire.Result) <-chan shardCall {
 		})
 	})
 	return ownShards(t, client.Group("group"), 2, ShardOptions{})
-}
-
-func TestWithAnOlderSidecarFailedWorkRunsAgain(t *testing.T) {
-	started := mockOwner(t, func() *wire.Result { return nil })
-	awaitItem(t, started)
-	awaitItem(t, started).fail()
-	awaitItem(t, started)
 }
 
 func TestAFailureIsReportedUntilItIsDecidedAndAGivenUpTokenNeverRunsAgain(t *testing.T) {

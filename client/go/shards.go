@@ -92,7 +92,7 @@ func (g *Group) Owner(ctx context.Context, key string) (ShardOwner, error) {
 func (g *Group) readShards(ctx context.Context, key *string) (Shards, error) {
 	found, err := g.client.groups.GetShards(ctx, &wire.GetShardsRequest{Group: g.name, PartitionGroup: g.partitionGroup, Key: key})
 	if err != nil {
-		return Shards{}, nameFeature("shards", err)
+		return Shards{}, err
 	}
 	return shardsFromWire(found), nil
 }
@@ -116,7 +116,7 @@ func (g *Group) WatchShards(ctx context.Context) iter.Seq2[Shards, error] {
 
 	return func(yield func(Shards, error) bool) {
 		changes(func(change *wire.Shards, err error) bool {
-			return yield(shardsFromWire(change), nameFeature("shards", err))
+			return yield(shardsFromWire(change), err)
 		})
 	}
 }

@@ -25,7 +25,7 @@ type TermRecord struct {
 func (g *Group) Terms(ctx context.Context) ([]TermRecord, error) {
 	listed, err := g.client.groups.ListTerms(ctx, &wire.ListTermsRequest{Group: g.name, PartitionGroup: g.partitionGroup})
 	if err != nil {
-		return nil, nameFeature("the history of terms", err)
+		return nil, err
 	}
 	return convertAll(listed.Terms, termRecord), nil
 }

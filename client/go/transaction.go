@@ -96,11 +96,6 @@ type ChangeResult struct {
 // Transact applies all changes at one revision if all conditions hold. Otherwise it changes nothing, and fails with
 // [ErrRevisionMismatch], or with [ErrOutOfRange] if a sum is beyond its bounds.
 func (m *Map) Transact(ctx context.Context, transaction *Transaction) (TransactionResult, error) {
-	result, err := m.transact(ctx, transaction)
-	return result, nameFeature("transactions", err)
-}
-
-func (m *Map) transact(ctx context.Context, transaction *Transaction) (TransactionResult, error) {
 	var owner string
 	if slices.ContainsFunc(transaction.changes, (*wire.EntryChange).GetEphemeral) {
 		owner = m.client.entryOwner.keep(m.client)

@@ -169,10 +169,8 @@ func (h *queueHandler) consume(ctx, stopping context.Context, slots *handlerSlot
 
 		// The loop must not wait for a slot, because only reading the stream tells that it has broken.
 		slots.goroutines.Go(func() {
-			if !task.isFromOlderSidecar() {
-				beats.held.Add(1)
-				defer beats.held.Add(-1)
-			}
+			beats.held.Add(1)
+			defer beats.held.Add(-1)
 
 			if slots.take(accepting, task.stream.Done()) {
 				defer slots.free()
@@ -188,7 +186,7 @@ func (h *queueHandler) consume(ctx, stopping context.Context, slots *handlerSlot
 	return &Error{Code: ErrGroupUnknown, Message: fmt.Sprintf("the group %q was deleted", h.queue.group.name), Retry: RetryNever}
 }
 
-// drain tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
+// drain tells the sidecar that a consumer stops. If that fails, the stop counts like a crash.
 func (h *queueHandler) drain(ctx context.Context, tag string) error {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()

@@ -162,6 +162,8 @@ func TestAnExpiredSettlementIsLoggedAndGetsThroughUnderANewID(t *testing.T) {
 	settled := make(chan struct{})
 	worker := mockWorker(t, func(operation *wire.Operation) *wire.Result {
 		switch {
+		case operation.GetStart() != nil:
+			return &wire.Result{Response: &wire.Result_Start{}}
 		case operation.GetAck() == nil:
 			return nil
 		case acks.Add(1) == 1:
@@ -173,7 +175,7 @@ func TestAnExpiredSettlementIsLoggedAndGetsThroughUnderANewID(t *testing.T) {
 		}
 		close(settled)
 		return &wire.Result{Response: &wire.Result_Ack{}}
-	}, &wire.Task{Task: 1, Attempt: 1, Value: []byte("0")})
+	}, &wire.Task{Task: 1, Attempt: 1, Value: []byte("0"), HeartbeatTimeoutMs: 60_000})
 	var log bytes.Buffer
 	worker.options.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	Handle(worker, "tasks", HandlerOptions{}, func(context.Context, *Task, int) (int, error) { return 0, nil })
