@@ -1,4 +1,4 @@
-"""What a real sidecar does not do on demand: being older than the SDK, failing, and showing what it was sent."""
+"""What a real sidecar does not do on demand: failing, and showing what it was sent."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest_asyncio
 from test_cancellation import stay_in
 from test_handlers import running
 
-from coterie import Change, Client, Error, Job, Replication, RequestId, RetryPolicy, map_event
+from coterie import Client, Error, Job, Replication, RequestId, map_event
 from coterie.v1 import coterie_pb2 as v1
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")  # gRPC's state from an earlier loop disturbs the next
@@ -24,25 +24,20 @@ NEXT_NUMBER = 1 << 46
 
 
 class MockSidecar:
-    """Serves puts and whole locks, and ignores newer fields as an older sidecar does. It lacks all newer operations."""
+    """Serves puts and locks. It rejects the operations that a test has not added to `respond`."""
 
     def __init__(self) -> None:
-        self.puts = 0
         self.released: list[int] = []
         self.watched_after: list[str] = []
         self.batches: list[v1.OperationBatch] = []
         self.tokens: list[str | None] = []
         self.respond: dict[str, Callable[[v1.Operation], v1.Result | None]] = {
-            "put": self._put,
+            "put": lambda _: v1.Result(put=v1.PutResponse(revision=1)),
             "acquire": lambda _: v1.Result(acquire=v1.AcquireResponse(token=7, ttl_ms=60_000)),
             "release_lock": self._release,
         }
         """The result of each kind of operation; `None` leaves it in flight."""
         self.tasks: list[v1.Task] = []
-
-    def _put(self, _: v1.Operation) -> v1.Result:
-        self.puts += 1
-        return v1.Result(put=v1.PutResponse(revision=1))
 
     def _release(self, operation: v1.Operation) -> v1.Result:
         self.released.append(operation.release_lock.token)
@@ -53,7 +48,7 @@ class MockSidecar:
 
     async def operations(self, requests: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
         self.tokens.append(dict(context.invocation_metadata()).get("authorization"))
-        unknown = failure("invalid_argument", "request: is missing, or not known to this version")
+        unknown = failure("invalid_argument")
         async for request in requests:
             self.batches.append(batch := v1.OperationBatch.FromString(request))
             results = []
@@ -62,6 +57,9 @@ class MockSidecar:
                     result.id = operation.id
                     results.append(result)
             yield v1.ResultBatch(results=results).SerializeToString()
+
+    async def end_ephemeral(self, request: bytes, context: Any) -> bytes:
+        return b""
 
     async def get_group(self, request: bytes, context: Any) -> bytes:
         return v1.Group(members=[v1.Member(metadata={"key": "x" * 16_000})] * 300).SerializeToString()
@@ -104,6 +102,7 @@ async def client(mock: MockSidecar) -> AsyncIterator[Client]:
         "Groups": {"Get": grpc.unary_unary_rpc_method_handler(mock.get_group)},
         "Maps": {
             "Create": grpc.unary_unary_rpc_method_handler(mock.create_map),
+            "EndEphemeral": grpc.unary_unary_rpc_method_handler(mock.end_ephemeral),
             "Watch": grpc.unary_stream_rpc_method_handler(mock.watch),
         },
         "Tasks": {"Consume": grpc.unary_stream_rpc_method_handler(mock.consume)},
@@ -116,41 +115,6 @@ async def client(mock: MockSidecar) -> AsyncIterator[Client]:
     async with Client(f"http://127.0.0.1:{port}", timeout=60) as client:
         yield client
     await server.stop(None)
-
-
-async def test_an_older_sidecar_never_gets_a_put_whose_lifetime_it_would_ignore(
-    client: Client, mock: MockSidecar
-) -> None:
-    entries = client.map("entries")
-    for call in (entries.put("key", "x", ttl=1), entries.put_if_absent("key", "x", ephemeral=True)):
-        with pytest.raises(Error, match=r"not_in_this_version: .*time to live.*upgrade"):
-            await call
-    assert mock.puts == 0
-    assert await entries.put("key", "x") == 1
-
-
-async def test_a_call_that_an_older_sidecar_lacks_names_its_feature(client: Client) -> None:
-    entries, queue = client.map("entries"), client.group("workers").queue("mail")
-    for feature, call in (
-        ("touching", entries.touch("key")),
-        ("rate limiters", entries.rate_limiter("key", 1, 1).acquire()),
-        ("transactions", entries.transact([], [Change.delete("key")])),
-        ("schedules", queue.set_schedule("nightly", cron="@daily")),
-        ("schedules", queue.delete_schedule("nightly")),
-        ("schedules", anext(queue.schedules())),
-    ):
-        with pytest.raises(Error, match=f"not_in_this_version: .*{feature}.*upgrade"):
-            await call
-
-
-async def test_a_whole_lock_that_an_older_sidecar_grants_for_a_share_is_released(
-    client: Client, mock: MockSidecar
-) -> None:
-    for share in (client.semaphore("lock", 2).acquire(), client.read_write_lock("lock").read()):
-        with pytest.raises(Error, match=r"not_in_this_version: .*shares.*upgrade"):
-            await stay_in(share)
-    await client.close()
-    assert mock.released == [7, 7]
 
 
 async def test_a_watch_that_breaks_inside_a_transaction_yields_it_once_and_whole(
@@ -221,7 +185,8 @@ async def test_an_expired_settlement_is_logged_and_repeated_under_a_new_id(
     async def handle(_: Job[None]) -> None:
         pass
 
-    mock.tasks = [v1.Task(task=1, attempt=1)]
+    mock.tasks = [v1.Task(task=1, attempt=1, heartbeat_timeout_ms=60_000)]
+    mock.respond["start"] = lambda _: v1.Result(start=v1.StartResponse())
     results = iter([failure("expired"), v1.Result(ack=v1.SettleResponse())])
     mock.respond["ack"] = lambda _: next(results)
     worker = client.group("workers").worker()
@@ -286,21 +251,3 @@ async def test_a_handler_runs_only_after_its_start_and_until_a_heartbeat_reports
     async with running(worker):
         assert [each.requeue.task for each in await until_sent(mock, "requeue", 2)] == [1, 2]
     assert (handled, mock.sent("extend")) == ([2], [])
-
-
-async def test_beside_an_older_sidecar_a_worker_extends_and_counts_a_restored_task_itself(
-    client: Client, mock: MockSidecar
-) -> None:
-    async def handle(_: Job[None]) -> None:
-        await until_sent(mock, "extend")
-        raise OSError("no route")
-
-    mock.tasks = [v1.Task(task=1, attempt=2**20 + 2), v1.Task(task=2, attempt=2**20 + 3)]
-    worker = client.group("workers").worker()
-    worker.handle("mail", handle, retry=RetryPolicy(first_pause=1, jitter=0, attempts=3))
-    settled = v1.SettleResponse()
-    mock.respond |= {"requeue": lambda _: v1.Result(requeue=settled), "fail": lambda _: v1.Result(fail=settled)}
-    async with running(worker):
-        assert [each.fail.reason for each in await until_sent(mock, "fail")] == ["OSError: no route"]
-    assert [each.requeue.delay_ms for each in mock.sent("requeue")] == [2_000]
-    assert not mock.sent("start") and not mock.sent("heartbeat")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 
-from coterie import _released
 from coterie._block import block
 from coterie._connection import WAIT_MS_MAX
 from coterie._entrant import until_open
@@ -37,24 +36,13 @@ class Barrier:
         """
         request = join_request(self._group, metadata, zone=zone, candidate=candidate)
         request.outlasts_drain = True
-        join = membership(self._group.connection, request)
-        if self.count and await _released.lacks_barriers(self._group):
-            async with _released.enter_barrier(self._group, self.count, join) as member:
-                yield member
-            return
-
-        async with join as member:
+        async with membership(self._group.connection, request) as member:
             await until_open(self._filled(member.id), member.ended())
             yield member
 
     async def wait(self) -> None:
         """Waits until the group has `count` members, without joining. The group need not exist yet."""
-        try:
-            await self._filled(0)
-        except Error as error:
-            if error.code != "not_in_this_version":
-                raise
-            await _released.wait_for_members(self._group, self.count)
+        await self._filled(0)
 
     async def _filled(self, member: int) -> None:
         if not self.count:

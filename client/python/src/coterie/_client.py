@@ -107,9 +107,7 @@ class Client:
         """
         message = v1.ListGroupsRequest(partition_group=partition_group, prefix=prefix)
         pages = self._pages("Groups/List", message, v1.ListGroupsResponse)
-        groups = [group async for page in pages for group in page.groups]
-        # An older sidecar ignores the prefix.
-        return tuple(group_from_wire(group) for group in groups if group.name.startswith(prefix))
+        return tuple([group_from_wire(group) async for page in pages for group in page.groups])
 
     async def maps(self, partition_group: str = "", *, prefix: str = "") -> tuple[MapSummary, ...]:
         """Lists maps, like `groups`."""

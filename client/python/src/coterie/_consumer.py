@@ -49,9 +49,9 @@ class Task:
     due: float | None = None
     """For the task of a schedule, its due time in Unix seconds."""
     attempts_used: int = 0
-    """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
+    """How many attempts are used, including this one."""
     max_attempts: int = 0
-    """How many attempts are allowed; 0 with an older sidecar or cluster."""
+    """How many attempts are allowed."""
     _heartbeat_timeout: float = field(default=0, repr=False)
     sequence: str = ""
     """The task's sequence; empty if it has none."""
@@ -74,11 +74,9 @@ class Task:
     async def start(self) -> None:
         """Reports that the work begins. Do not begin if this fails with `task_unknown`.
 
-        From a consumer's first report on, only the tasks that it has started use an attempt when it ends. With an
-        older sidecar or cluster, this does nothing.
+        From a consumer's first report on, only the tasks that it has started use an attempt when it ends.
         """
-        if self.max_attempts:
-            await self._write("Start", v1.StartRequest, v1.StartResponse)
+        await self._write("Start", v1.StartRequest, v1.StartResponse)
 
     async def ack(self) -> None:
         """Completes the task, and returns once the cluster has committed that."""

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from coterie import _released
 from coterie._connection import WAIT_MS_MAX
 from coterie._entries import MapEntries
 from coterie._error import Error
@@ -82,17 +81,9 @@ class RateLimiter:
             wait_ms=WAIT_MS_MAX,
             fence=entries._fence(),
         )
-        try:
-            await entries.connection.wait(
-                "Maps/TakePermits", message, v1.TakePermitsResponse, Counter(entries, self.key).get
-            )
-        except Error as error:
-            if error.code != "not_in_this_version":
-                raise
-            # With the ID of a rejected request, the cluster would repeat its rejection.
-            limiter = replace(self, _map=replace(entries, request=None))
-            while not await limiter.try_acquire(permits):
-                await _released.wait_for_number(entries, self.key, lambda used: used + permits <= self.limit)
+        await entries.connection.wait(
+            "Maps/TakePermits", message, v1.TakePermitsResponse, Counter(entries, self.key).get
+        )
 
     def _check(self, permits: int) -> None:
         if not 1 <= permits <= self.limit:
@@ -136,12 +127,7 @@ class Latch:
         message = v1.WaitForNumberRequest(
             map=entries.name, partition_group=entries.partition_group, key=self.key, min=self.count, wait_ms=WAIT_MS_MAX
         )
-        try:
-            await entries.connection.wait("Maps/WaitForNumber", message, v1.WaitForNumberResponse)
-        except Error as error:
-            if error.code != "not_in_this_version":
-                raise
-            await _released.wait_for_number(entries, self.key, lambda counted: counted >= self.count)
+        await entries.connection.wait("Maps/WaitForNumber", message, v1.WaitForNumberResponse)
 
 
 def check_positive(field: str, number: int) -> None:

@@ -15,7 +15,7 @@ async def until_open(opening: Awaitable[None], leaving: Awaitable[object]) -> No
     finally:
         ended.cancel()
         opened.cancel()
-        # A watch cannot be closed while it is being read.
+        # The wait is withdrawn before the member leaves.
         await asyncio.wait((opened,))
     if opened not in done:
         raise Error("member_unknown", "the membership ended before the barrier opened; enter again")

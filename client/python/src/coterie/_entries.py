@@ -244,8 +244,8 @@ class MapEntries(Handle):
     async def _put(
         self, key: str, value: Value, revision: Revision | None, ttl: float | None, ephemeral: bool
     ) -> Revision:
-        if ttl is not None or ephemeral:
-            # An older sidecar would ignore these fields of a put, and store the entry for ever. It rejects this call.
+        if ephemeral:
+            # Only a transaction names the entry's owner.
             conditions = [] if revision is None else [Condition.revision(key, revision)]
             return (await self.transact(conditions, [Change.put(key, value, ttl=ttl, ephemeral=ephemeral)])).revision
         message = v1.PutRequest(
@@ -255,6 +255,7 @@ class MapEntries(Handle):
             value=to_bytes(value),
             if_revision=revision,
             if_absent=revision == 0,
+            ttl_ms=period_to_wire("ttl", ttl) or None,
             fence=self._fence(),
         )
         written = await self.connection.write("Maps/Put", message, v1.PutResponse, self.request)

@@ -54,41 +54,18 @@ class Error(Exception):
         return type(self), (self.code, self.message, self.retry, self.request), self.__dict__
 
 
-FEATURES = {
-    "Maps/Touch": "touching entries",
-    "Maps/Add": "adding to entries, which counters, rate limiters and latches need",
-    "Maps/Transact": "transactions, entries with a time to live, or ephemeral entries",
-    "Maps/GetFenced": "fenced reads",
-    "Tasks/ConfigureQueue": "the settings of a queue",
-    "Tasks/SetExclusiveSchedule": "schedules that forbid overlap",
-    "Tasks/SetSchedule": "schedules",
-    "Tasks/DeleteSchedule": "schedules",
-    "Tasks/ListSchedules": "schedules",
-    "Tasks/SubmitInSequence": "sequences",
-    "Groups/ListTerms": "the history of terms",
-    "Groups/TakeShards": "shards",
-    "Groups/GetShards": "shards",
-    "Groups/WatchShards": "shards",
-    "Messages/SendToOwner": "shards",
-}
-"""What an application cannot use beside a sidecar that lacks the method."""
-
-
-def unsupported(endpoint: str, feature: str) -> Error:
-    return Error("not_in_this_version", f"the sidecar at {endpoint} does not support {feature}: upgrade it")
-
-
 def inherited(what: str) -> Error:
     return Error("forked", f"this {what} belongs to the parent process: create one in this process")
 
 
-def from_trailers(trailers: Mapping[str, str], endpoint: str, method: str) -> Error | None:
+def from_trailers(trailers: Mapping[str, str], endpoint: str) -> Error | None:
     """Converts the status with which a call has ended."""
     status, code = trailers.get("grpc-status"), trailers.get("coterie-code")
     if status == GRPC_OK:
         return None
     if status == GRPC_UNIMPLEMENTED and code != "not_in_this_version":
-        return unsupported(endpoint, FEATURES.get(method, "this call"))
+        cause = f"the sidecar at {endpoint} is of an earlier release than this SDK"
+        return Error("not_in_this_version", f"{cause}: upgrade the sidecar before the SDK")
     message = unquote(trailers.get("grpc-message", f"the response has the status {status or trailers.get(':status')}"))
     if code is None:
         return Error("disconnected", message, "later")
@@ -96,10 +73,8 @@ def from_trailers(trailers: Mapping[str, str], endpoint: str, method: str) -> Er
     return _rejection(code, message, trailers.get("coterie-retry"), int(number) if number.isdecimal() else 0)
 
 
-def from_failure(failure: v1.Failure, endpoint: str, method: str) -> Error:
-    """Converts the failure of an operation. A sidecar finds no request in one that is newer than itself."""
-    if failure.code == "invalid_argument" and "not known to this version" in failure.message:
-        return unsupported(endpoint, FEATURES.get(method, "this call"))
+def from_failure(failure: v1.Failure) -> Error:
+    """Converts the failure of an operation."""
     return _rejection(failure.code, failure.message, failure.retry, failure.next_number)
 
 

@@ -274,7 +274,7 @@ class Group(Handle):
 
         The watch resumes automatically after a broken connection. With `after`, it starts after the event with that ID,
         or with a `Resync` if that event is too old. With `brief`, it follows only who leads: the state lists no other
-        member, and the changes of members are left out, unless the sidecar is of an earlier release.
+        member, and the changes of members are left out.
         """
         return Watch(self, after, brief=brief)
 

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 
-from coterie import _released
 from coterie._clock import now
 from coterie._connection import Connection
 from coterie._consumer import Task
@@ -53,14 +52,10 @@ class Heartbeat:
     def keep(self, hold: Hold) -> Iterator[None]:
         """Keeps a task for the duration of the block, or cancels its handler."""
         lose = partial(self._lose, hold)
-        extending = None
-        if not hold.task.max_attempts:
-            extending = asyncio.create_task(_released.extend(hold.task, lose))
-        else:
-            self._holds.add(hold)
-            if self._beating is None or self._beating.done():
-                self._losses = LossLog()
-                self._beating = asyncio.create_task(self._beat())
+        self._holds.add(hold)
+        if self._beating is None or self._beating.done():
+            self._losses = LossLog()
+            self._beating = asyncio.create_task(self._beat())
 
         hold.stream.on_end.add(lose)
         if not hold.stream.is_open():
@@ -70,8 +65,6 @@ class Heartbeat:
         finally:
             hold.stream.on_end.discard(lose)
             self._holds.discard(hold)
-            if extending is not None:
-                extending.cancel()
 
     def _lose(self, hold: Hold, *, may_be_held: bool = False) -> None:
         if hold.run.cancel():

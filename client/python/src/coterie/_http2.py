@@ -6,6 +6,8 @@
 The connection's window is returned at once. A call's window is returned only when its messages were taken, so the
 events of a slow reader stay in the sidecar, and delay no other call. h2 sees neither the data that arrives nor those
 windows, because a frame costs it as much time as several operations.
+
+A sidecar of an earlier release would skip the fields that it does not know. So calls also wait for a version check.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from h2.settings import SettingCodes
 from coterie import _fork
 from coterie._error import Error, from_trailers
 from coterie._transport import Address, Transport
+from coterie.v1 import coterie_pb2 as v1
 
 Headers = Sequence[tuple[str, str]]
 
@@ -47,6 +50,11 @@ DATA, GOAWAY, WINDOW_UPDATE = 0x0, 0x7, 0x8
 END_STREAM, PADDED = 0x1, 0x8
 MESSAGE_PREFIX_BYTES = 5
 """A gRPC message starts with a compression flag and its length."""
+
+VERSION_CHECK = "Maps/EndEphemeral"
+"""A sidecar of an earlier release lacks this method. A current one answers by itself if the owner has no entries."""
+UNCHECKED_METHODS = (VERSION_CHECK, "ClusterInfo/Status")
+"""Tools read the status of a cluster before its upgrade."""
 
 
 class Call:
@@ -142,6 +150,10 @@ class Channel:
         self._is_ready = False
         self._is_silent = True
         self._waiting: deque[Call] = deque()
+        self._unchecked: deque[Call] = deque()
+        """The calls that wait for the version check."""
+        self._check: Call | None = None
+        self._has_passed_check = False
         self._calls: dict[int, Call] = {}
         self._received = bytearray()
         self._used_window = 0
@@ -163,7 +175,10 @@ class Channel:
     def call(self, method: str, headers: Headers, on_change: Callable[[], None], window: int) -> Call:
         """Starts a call to `Service/Method`, or lets it wait for the connection. Its first `send` transmits it."""
         call = Call(self, method, headers, on_change, window)
-        if self._has_room():
+        if not self._has_passed_check and method not in UNCHECKED_METHODS:
+            self._unchecked.append(call)
+            self._check_version()
+        elif self._has_room():
             self._start(call)
         else:
             self._waiting.append(call)
@@ -183,14 +198,34 @@ class Channel:
     def unreachable(self, reason: str) -> Error:
         return Error("unreachable", f"no connection to the sidecar at {self.endpoint}: {reason}", "later")
 
+    def _check_version(self) -> None:
+        if self._check is None:
+            self._check = self.call(VERSION_CHECK, (), self._on_check_change, STREAM_WINDOW)
+            self._check.send(v1.EphemeralOwner(owner="version-check").SerializeToString(), is_last=True)
+
+    def _on_check_change(self) -> None:
+        """No failure is remembered, so the next call checks again."""
+        if (check := self._check) is None or not check.is_ended:
+            return
+        calls, self._unchecked, self._check = self._unchecked, deque(), None
+
+        if check.error is None:
+            self._has_passed_check = True
+            self._waiting += calls
+            self._start_waiting()
+        else:
+            for call in calls:
+                call._on_end(check.error)
+
     def _on_lost(self, reason: str) -> None:
         self.takes_calls = False
         self._fail_waiting(self.unreachable(reason))
         self.close(Error("disconnected", f"the connection to the sidecar at {self.endpoint} broke: {reason}", "later"))
 
     def _fail_waiting(self, error: Error) -> None:
-        while self._waiting:
-            self._waiting.popleft()._on_end(error)
+        for calls in (self._unchecked, self._waiting):
+            while calls:
+                calls.popleft()._on_end(error)
 
     def _ping(self) -> None:
         if self.process is not _fork.current():
@@ -246,7 +281,7 @@ class Channel:
 
     def _end(self, call: Call, error: Error | None) -> None:
         if not call.is_started:
-            self._waiting.remove(call)
+            (self._unchecked if call in self._unchecked else self._waiting).remove(call)
             call._on_end(error)
             return
         del self._calls[call._id]
@@ -307,7 +342,7 @@ class Channel:
                     call.is_accepted = True
                     call._on_change()
                 else:
-                    self._end(call, from_trailers(headers, self.endpoint, call.method))
+                    self._end(call, from_trailers(headers, self.endpoint))
             case events.StreamEnded() | events.StreamReset() if call is not None:
                 self._end(call, _without_status())
             case events.WindowUpdated() if call is not None:

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
-from coterie import _released
 from coterie._callback import describe, text_of
 from coterie._codec import Codec, encode_reply
 from coterie._consumer import Task
@@ -43,9 +42,9 @@ class Job[T]:
     """For the task of a schedule, its due time in Unix seconds."""
     _fence: Fence = field(repr=False)
     attempts_used: int = 0
-    """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
+    """How many attempts are used, including this one."""
     max_attempts: int = 0
-    """How many attempts the producer and the handler's `retry` allow; 0 with an older sidecar or cluster."""
+    """How many attempts the producer and the handler's `retry` allow."""
     sequence: str = ""
     """The task's sequence; empty if it has none."""
     sequence_token: int = 0
@@ -93,7 +92,7 @@ class TaskHandler[T, R]:
 
         message = "handler failed queue=%s task=%d attempt=%d"
         log.warning(message, quoted(self.queue.name), task.id, task.attempt, exc_info=error)
-        return partial(self._requeue, task, describe(error))
+        return partial(task._requeue, describe(error), policy=self.retry)
 
     async def call(self, task: Task) -> Settlement:
         """Starts the task, calls the handler, and returns the call that settles the task."""
@@ -145,14 +144,6 @@ class TaskHandler[T, R]:
             if error.code not in ("too_large", "invalid_argument"):
                 raise
             await self._fail(task, f"the reply was rejected: {error.message}")
-
-    async def _requeue(self, task: Task, reason: str) -> None:
-        if task.max_attempts or self.retry is None:
-            await task._requeue(reason, policy=self.retry)
-        elif (pause := _released.pause_after(task, self.retry)) is not None:
-            await task.requeue(pause)
-        else:
-            await self._fail(task, reason)
 
     async def _fail(self, task: Task, reason: str) -> None:
         log.warning(

@@ -123,7 +123,7 @@ class Lease:
         )
         lost = self._loss_error()
         try:
-            # An older sidecar keeps a lease beyond its stream, so even a lost lock is released.
+            # The sidecar may still hold the lease of a lost lock, so that is released too.
             await lock.connection.shield(lock.connection.write("Locks/Release", message, v1.ReleaseLockResponse))
         except Error as error:
             if is_lost and error.code not in ("token_unknown", "closed"):

@@ -14,7 +14,7 @@ from coterie._block import block
 from coterie._clock import now
 from coterie._closing import Caller
 from coterie._connection import TIMEOUT_MAX, WAIT_MS_MAX
-from coterie._error import Error, for_request, unsupported
+from coterie._error import Error, for_request
 from coterie._handle import Handle
 from coterie._http2 import Call
 from coterie._lease import Lease, LockGuard, Share
@@ -138,7 +138,7 @@ class Acquisition[G: Lease](ABC):
     """0: no limit."""
 
     @abstractmethod
-    async def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> G:
+    def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> G:
         """Returns the guard of a grant."""
 
     @asynccontextmanager
@@ -180,8 +180,7 @@ class Acquisition[G: Lease](ABC):
             try:
                 return await self._request(own, until, overrun, ttl)
             except Error as error:
-                # An older sidecar ends a wait after an hour. After the last three codes, the lock request has ended
-                # with the connection or the sidecar's session.
+                # After the last three codes, the lock request has ended with the connection or the sidecar's session.
                 is_retryable = error.code in ("lock_held", "token_unknown", "session_unknown", "expired")
                 has_time = now() < until or (is_first and error.code == "token_unknown")
                 if _is_queue_full(error):
@@ -220,7 +219,7 @@ class Acquisition[G: Lease](ABC):
 
         grant, stream = granted
         valid_for = grant.ttl_ms / 1_000
-        guard = await self._accept(grant, sent_at + valid_for, stream)
+        guard = self._accept(grant, sent_at + valid_for, stream)
         if now() - sent_at > valid_for / 3:
             # Validity counts from the request, so after a long wait little of it is left.
             try:
@@ -279,17 +278,12 @@ class Acquisition[G: Lease](ABC):
 
 
 class LockAcquisition(Acquisition[LockGuard]):
-    async def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> LockGuard:
+    def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> LockGuard:
         return LockGuard(self.lock, grant, until, stream)
 
 
 class ShareAcquisition(Acquisition[Share]):
-    async def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> Share:
-        if not grant.share:
-            # An older sidecar ignores the permits, and grants the whole lock.
-            connection = self.lock.connection
-            await connection.undo(Lease(self.lock, grant, 0, stream).release())
-            raise unsupported(connection.endpoint, "shares of a lock, which semaphores and read locks need")
+    def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> Share:
         return Share(self.lock, grant, until, stream, self.permits)
 
 

@@ -38,14 +38,13 @@ EXPIRY_STEP = 0.005
 class Operation:
     """One attempt of a request. Its `result` is the response or an `Error`."""
 
-    __slots__ = ("deadline", "field", "id", "ids", "message", "method", "result", "size", "timeout", "traceparent")
+    __slots__ = ("deadline", "field", "id", "ids", "message", "result", "size", "timeout", "traceparent")
 
     result: asyncio.Future[Any]
 
     def __init__(
         self, method: str, message: Message, ids: WriteId | None, deadline: float, timeout: float = 0.0
     ) -> None:
-        self.method = method
         self.field = METHODS[method][0]
         self.message = message
         self.size = message.ByteSize()
@@ -166,7 +165,7 @@ class OperationStream:
             if result.HasField(field):
                 operation.result.set_result(getattr(result, field))
             elif result.HasField("failure"):
-                _fail(operation, from_failure(result.failure, self.call.channel.endpoint, operation.method))
+                _fail(operation, from_failure(result.failure))
             else:
                 _fail(operation, Error("disconnected", "the sidecar ended the operation without a result", "later"))
 

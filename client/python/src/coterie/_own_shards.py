@@ -12,7 +12,6 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 
-from coterie import _released
 from coterie._clock import now
 from coterie._error import Error
 from coterie._fence import Fence
@@ -170,7 +169,7 @@ class _OwnedShards:
             return RETRY_DELAY
 
         self._shared.confirmed.notify()
-        starts.allow(report.starts if report.HasField("starts") else _released.SHARD_STARTS)
+        starts.allow(report.starts)
         return START_INTERVAL if starts.waiting else confirmation_interval(report.valid_ms / 1_000)
 
     def _apply(self, sent_at: float, report: v1.OwnedShards) -> None:

@@ -21,7 +21,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from coterie import _released
 from coterie._callback import describe
 from coterie._clock import now
 from coterie._connection import Connection
@@ -299,12 +298,9 @@ class Ownership:
         membership, text = self._membership, reason_to_wire(describe(error))
         message = v1.FailShardRequest(**membership.fields, shard=self._index, token=self.token, error=text)
         while True:
-            try:
+            with suppress(Error):
                 response = await membership.connection.read("Groups/FailShard", message, v1.FailShardResponse)
                 return response.retry_ms / 1_000
-            except Error as refusal:
-                if refusal.code == "not_in_this_version":
-                    return _released.SHARD_RETRY_PAUSE
             await asyncio.sleep(RETRY_DELAY)
 
     async def _release(self) -> None:

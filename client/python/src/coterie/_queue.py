@@ -167,9 +167,7 @@ class Queue(GroupPart):
             sequence=sequence,
         )
 
-        # An older sidecar would ignore the field.
-        method = "Tasks/SubmitInSequence" if sequence else "Tasks/Submit"
-        state = await self.connection.write(method, message, v1.TaskState, self.request)
+        state = await self.connection.write("Tasks/Submit", message, v1.TaskState, self.request)
         return Submitted(self, state.task, state if _has_ended(state) else None)
 
     def submitted(self, task: int) -> Submitted:
@@ -333,9 +331,7 @@ class Queue(GroupPart):
             hold_ms=limit_to_wire(hold),
         )
 
-        # An older sidecar would ignore the field.
-        method = "Tasks/SetExclusiveSchedule" if forbid_overlap else "Tasks/SetSchedule"
-        return schedule_from_wire(await self.connection.write(method, message, v1.Schedule, self.request))
+        return schedule_from_wire(await self.connection.write("Tasks/SetSchedule", message, v1.Schedule, self.request))
 
     async def delete_schedule(self, name: str) -> bool:
         """Deletes a schedule, and returns whether it existed. The tasks that it has submitted stay."""

@@ -51,7 +51,7 @@ class Subscription:
     async def _listen(self, group: Handle, callback: LeaderCallback) -> None:
         reported, term = None, Term(0)
         try:
-            async with aclosing(follow(group, brief=True)) as changes:
+            async with aclosing(follow(group)) as changes:
                 async for change in changes:
                     # A cancellation takes effect only at a wait, and events may be buffered.
                     if self._is_stopped:

@@ -47,12 +47,12 @@ class Watch(ResumingWatch[v1.GroupEvent, Event]):
         return Event("", Revision(0), Connection(state))
 
 
-async def follow(group: Handle, *, brief: bool = False) -> AsyncGenerator[Kind]:
-    """Yields a group's state and its changes, without end. A group that is missing or deleted is awaited."""
+async def follow(group: Handle) -> AsyncGenerator[Kind]:
+    """Yields a group's brief state and its changes, without end. A group that is missing or deleted is awaited."""
     exists, backoff = False, pauses(STREAM_BACKOFF)
     while True:
         try:
-            async with Watch(group, "", brief=brief) as watch:
+            async with Watch(group, "", brief=True) as watch:
                 async for event in watch:
                     if not isinstance(event.kind, Connection):
                         exists, backoff = not isinstance(event.kind, Deleted), pauses(STREAM_BACKOFF)

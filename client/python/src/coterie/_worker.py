@@ -219,7 +219,7 @@ class _QueueRunner:
             taking.result()
 
     async def _drain(self, tag: str) -> None:
-        """Tells the sidecar that the consumer stops. If that fails, as with an older one, it counts like a crash."""
+        """Tells the sidecar that the consumer stops. If that fails, it counts like a crash."""
         with suppress(Error):
             message = v1.DrainRequest(tag=tag)
             await self._queue.connection.read("Tasks/Drain", message, v1.DrainResponse, within=CALL_TIMEOUT)
