@@ -88,10 +88,8 @@ export class Client implements AsyncDisposable {
 
   /** Yields the groups, ordered by partition group and name. */
   groups(options: ListOptions = {}): AsyncIterableIterator<wire.Group> {
-    // An older sidecar ignores the prefix.
-    const matches = ({ name }: wire.Group): boolean => name.startsWith(options.prefix ?? "");
     return this.#connection.list(Groups.List, checkOptions(options, LIST), options, (page) => [
-      page.groups.filter(matches),
+      page.groups,
       page.nextAfter,
     ]);
   }

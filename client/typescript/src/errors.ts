@@ -113,10 +113,6 @@ export function fromSidecar(code: string, message: string, advice: unknown, next
   return new CoterieError(code, message, advice === "now" || advice === "later" ? advice : "never");
 }
 
-export function unsupported(feature: string): CoterieError {
-  return new CoterieError("not_in_this_version", `the sidecar does not support ${feature}: upgrade it`);
-}
-
 export function noResponse(): CoterieError {
   return new CoterieError("deadline_exceeded", "no response in time", "later");
 }

@@ -41,6 +41,7 @@ testWithSidecar("only the application's calls inside a span get spans", async (_
 test("a request carries its span and the API token", async (t) => {
   let seen: { headers: IncomingHttpHeaders; body: Buffer } | undefined;
   const server = createServer().on("stream", (stream: ServerHttp2Stream, headers) => {
+    if (headers[":path"]?.endsWith("/EndEphemeral")) return stream.respond({ "grpc-status": 0 }, { endStream: true });
     stream.once("data", (body: Buffer) => {
       seen = { headers, body };
       stream.respond({ "grpc-status": 7, "coterie-code": "forbidden", "grpc-message": "n%C3%B6" }, { endStream: true });

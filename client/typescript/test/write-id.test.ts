@@ -68,6 +68,7 @@ function serveOperations(stream: ServerHttp2Stream, respond: (operation: Operati
 async function fakeSidecar(context: TestContext, respond: (operation: Operation) => Result) {
   const [writes, warnings] = [[] as Operation[], [] as string[]];
   const record = (operation: Operation): Result => {
+    if (operation.request === "heartbeat") return { heartbeat: { consumers: 1 } };
     if (operation.requestId.length === 0) return { [operation.request]: {} };
     writes.push(operation);
     return respond(operation);
@@ -75,6 +76,8 @@ async function fakeSidecar(context: TestContext, respond: (operation: Operation)
 
   const server = createServer().on("stream", (stream: ServerHttp2Stream, headers) => {
     stream.on("error", () => stream.destroy()).resume();
+    if (headers[":path"]?.endsWith("/EndEphemeral")) return stream.respond({ "grpc-status": 0 }, { endStream: true });
+
     const id = headers["coterie-request-id"];
     const requestId = Buffer.from(String(id ?? "").replaceAll("-", ""), "hex");
     const { failure } = record({ request: "unary", requestId });
@@ -86,7 +89,10 @@ async function fakeSidecar(context: TestContext, respond: (operation: Operation)
     stream.respond();
     if (id) stream.write(Buffer.alloc(PREFIX_BYTES));
     else if (headers[":path"]?.endsWith("/Stream")) serveOperations(stream, record);
-    else stream.write(frame("ConsumeResponse", { task: { task: 1, attempt: 1, value: Buffer.from("0") } }));
+    else
+      stream.write(
+        frame("ConsumeResponse", { task: { task: 1, attempt: 1, maxAttempts: 1, value: Buffer.from("0") } }),
+      );
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
 
@@ -168,6 +174,7 @@ void test("an expired settlement is logged, and gets through under a new ID", as
   const results = [expired(0), UNKNOWN];
   const settled = Promise.withResolvers<Result>();
   const { client, warnings } = await fakeSidecar(context, (write) => {
+    if (write.request === "start") return { start: {} };
     const result = results.shift() ?? accept(write);
     if (result.ack) settled.resolve(result);
     return result;

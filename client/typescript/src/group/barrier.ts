@@ -1,8 +1,7 @@
 import { CALL, type CallOptions, checkInteger, checkOptions } from "../arguments";
 import { Groups } from "../generated/methods";
-import * as released from "../released";
 import { WAIT_MS_MAX } from "../retry";
-import { onAbort, Scope } from "../signals";
+import { Scope } from "../signals";
 import type { Connection } from "../transport/connection";
 import { type GroupAddress, JOIN, type JoinOptions, Member } from "./member";
 
@@ -23,38 +22,26 @@ export class Barrier {
    * Cancelling leaves the group. Fails with `member_unknown` if the membership ends first.
    */
   async enter(options: JoinOptions = {}): Promise<Member> {
-    const { connection, address, count } = this;
-    const scope = new Scope(checkOptions(options, JOIN).signal);
-    const { signal } = scope;
-    let member: Member | undefined;
-    try {
-      const watched = count > 0 ? await released.watchEntrants(connection, address, signal) : undefined;
-      member = await Member.join(connection, address, options, { outlastsDrain: true });
-      const ended = member.signal;
-      onAbort(
-        signal,
-        onAbort(ended, () => scope.abort(ended.reason)),
-      );
+    const member = await Member.join(this.connection, this.address, checkOptions(options, JOIN), {
+      outlastsDrain: true,
+    });
 
-      await (watched ? released.waitForMembers(watched, count, member.id) : this.#filled(member.id, signal));
+    using scope = new Scope(options.signal, member.signal);
+    try {
+      await this.#filled(member.id, scope.signal);
       return member;
     } catch (error) {
-      await member?.leave();
+      await member.leave();
       throw error;
-    } finally {
-      scope.abort();
     }
   }
 
   /** Waits until the group has enough members, without joining. The group need not exist yet. */
   async wait(options: CallOptions = {}): Promise<void> {
-    using scope = new Scope(checkOptions(options, CALL).signal);
-    if (await released.isUnsupported(this.#filled(undefined, scope.signal))) {
-      await released.waitForMembers(released.memberSets(this.connection, this.address, scope.signal), this.count);
-    }
+    await this.#filled(undefined, checkOptions(options, CALL).signal);
   }
 
-  async #filled(member: bigint | undefined, signal: AbortSignal): Promise<void> {
+  async #filled(member: bigint | undefined, signal: AbortSignal | undefined): Promise<void> {
     if (this.count === 0) return;
     const request = { ...this.address, members: this.count, member, waitMs: WAIT_MS_MAX };
     await this.connection.wait(Groups.WaitForMembers, request, { signal });

@@ -1,5 +1,5 @@
 import { type CallOptions, checkNumber, checkOptions, invalid } from "../arguments";
-import { CoterieError, hasCode, ignore, unsupported } from "../errors";
+import { CoterieError, hasCode, ignore } from "../errors";
 import type { AcquireRequestInput, AcquireResponse } from "../generated/messages";
 import { Locks } from "../generated/methods";
 import { CALL_BACKOFF, STREAM_BACKOFF, WAIT_MS_MAX } from "../retry";
@@ -49,8 +49,7 @@ export async function acquire(connection: Connection, lock: LockRequest, options
         continue;
       }
 
-      // An older sidecar ends a wait after an hour. After the other codes, the request has ended with its connection
-      // or with the sidecar's session.
+      // After the last three codes, the request has ended with its connection or with the sidecar's session.
       if (!hasCode(error, "lock_held", "token_unknown", "session_unknown", "expired")) throw error;
       if (now() >= until && !(attempt === 1 && error.code === "token_unknown")) throw error;
       if (error.code !== "lock_held") await connection.pause(CALL_BACKOFF.longestPauseMs, signal);
@@ -87,8 +86,6 @@ async function validGrant(
   const [response, call] = await send(connection, request, until, signal);
   const grant = { connection, call, holder: holderOf(request, response), deadline: sent.plus(response.ttlMs) };
   try {
-    // An older sidecar ignores the permits, and grants the whole lock.
-    if (request.permits && !response.share) throw unsupported("shares of a lock, which semaphores and read locks need");
     // Validity counts from the request, so after a long wait little of it is left.
     if (grant.deadline.remainingMs() <= (response.ttlMs * 2) / 3) grant.deadline = await renew(grant, signal);
     if (!call.isOpen || grant.deadline.isPast())

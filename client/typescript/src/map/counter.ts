@@ -11,7 +11,6 @@ import {
 } from "../arguments";
 import { unless } from "../errors";
 import { Maps } from "../generated/methods";
-import * as released from "../released";
 import { WAIT_MS_MAX } from "../retry";
 import type { NumberEntry } from "./number";
 
@@ -51,8 +50,7 @@ export class RateLimiter {
     checkOptions(options, CALL);
 
     const request = { ...taken.map.address, key: taken.key, permits, limit, periodMs, waitMs: WAIT_MS_MAX };
-    const waiting = taken.map.connection.wait(Maps.TakePermits, request, options, () => taken.get(options));
-    if (await released.isUnsupported(waiting)) await released.takePermits(this, taken, permits, options);
+    await taken.map.connection.wait(Maps.TakePermits, request, options, () => taken.get(options));
   }
 }
 
@@ -87,8 +85,6 @@ export class Latch {
     if (events.map.address.fence) await events.get(checkOptions(options, CALL));
 
     const request = { ...events.map.address, key: events.key, min: count, waitMs: WAIT_MS_MAX };
-    const waiting = events.map.connection.wait(Maps.WaitForNumber, request, checkOptions(options, CALL));
-    if (await released.isUnsupported(waiting))
-      await released.waitForNumber(events, (counted) => counted >= count, options);
+    await events.map.connection.wait(Maps.WaitForNumber, request, checkOptions(options, CALL));
   }
 }

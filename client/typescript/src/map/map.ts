@@ -212,8 +212,9 @@ export class DistributedMap extends Handle {
   async #put(key: string, value: Value, ifRevision: bigint | undefined, options: PutOptions): Promise<bigint> {
     checkValue("value", value);
     const { ttlMs, ephemeral = false, signal, requestId } = checkOptions(options, PUT);
-    if (ttlMs !== undefined || ephemeral) {
-      // An older sidecar would ignore these fields of a put, and store the entry for ever. It rejects a transaction.
+    checkNotZero(options, "ttlMs");
+    if (ephemeral) {
+      // Only a transaction names the entry's owner.
       const conditions = ifRevision === undefined ? [] : [{ key, ifRevision }];
       return (await this.transact(conditions, [{ key, value, ttlMs, ephemeral }], { signal, requestId })).revision;
     }
@@ -226,6 +227,7 @@ export class DistributedMap extends Handle {
       value,
       ifRevision,
       ifAbsent: ifRevision === 0n,
+      ttlMs,
     };
     return (await this.connection.write(Maps.Put, request, options)).revision;
   }

@@ -1,9 +1,8 @@
-import type { CallOptions, ReadOptions, WriteOptions } from "../arguments";
+import type { ReadOptions, WriteOptions } from "../arguments";
 import { CoterieError } from "../errors";
 import type { AddRequestInput, Entry } from "../generated/messages";
 import type { Connection } from "../transport/connection";
 import type { Bounds } from "./transaction";
-import type { MapEvent } from "./watch";
 
 /** What a rate limiter and a latch need of their counter. */
 export interface NumberEntry {
@@ -11,7 +10,6 @@ export interface NumberEntry {
   readonly map: {
     readonly connection: Connection;
     readonly address: Pick<AddRequestInput, "map" | "partitionGroup" | "fence">;
-    watch(options: CallOptions & { prefix: string }): AsyncIterable<MapEvent>;
   };
   add(by: number, options: Bounds & WriteOptions): Promise<bigint>;
   get(options: ReadOptions): Promise<bigint>;

@@ -54,7 +54,7 @@ export class WorkerConsumer {
       });
       await outlasts(Infinity, this.#taking.signal);
 
-      // If the drain fails, as with an older sidecar, the close counts like a crash.
+      // If the drain fails, the close counts like a crash.
       const drained = connection.read(Tasks.Drain, { tag }, {}, UPKEEP_TIMEOUT_MS).catch(ignore);
       if (stopping.aborted) await this.#stopHandlers(graceMs);
       await drained;

@@ -5,7 +5,6 @@ import { checkValue, type Codec, type CodecOptions, codecOrJson, type Value } fr
 import { CoterieError, hasCode, ignore, isTransient, messageOf, PermanentError } from "../errors";
 import type { Fence } from "../handle";
 import { loggable } from "../json";
-import * as released from "../released";
 import { Backoff, CALL_BACKOFF, POLICY, type RetryPolicy } from "../retry";
 import { Scope } from "../signals";
 import { supervise } from "../supervisor";
@@ -167,10 +166,7 @@ export class QueueHandler<T, R> {
   }
 
   #requeue(task: Task, reason: string): Promise<void> {
-    if (!this.#backoff) return task.requeue({ reason });
-    return task.maxAttempts
-      ? task.requeueUnder(this.#backoff, reason)
-      : released.requeueUnder(task, this.#backoff, reason);
+    return this.#backoff ? task.requeueUnder(this.#backoff, reason) : task.requeue({ reason });
   }
 
   #fail(task: Task, reason: string): Promise<void> {

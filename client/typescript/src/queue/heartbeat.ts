@@ -1,7 +1,6 @@
 import { ignore } from "../errors";
 import type { HeartbeatResponse } from "../generated/messages";
 import { Tasks } from "../generated/methods";
-import * as released from "../released";
 import { now } from "../runtime";
 import { onAbort, outlasts } from "../signals";
 import { type Connection, UPKEEP_TIMEOUT_MS } from "../transport/connection";
@@ -34,8 +33,6 @@ export class Heartbeat {
 
   /** Keeps a task until the result is disposed. */
   keep({ task, call }: Delivery, onLoss: (cause: string) => void): Disposable {
-    if (!task.maxAttempts) return released.keepExtended(task, INTERVAL_MS, call.ended, onLoss);
-
     const hold = { task, onLoss, confirmedAt: now(), unansweredMs: 0 };
     const unsubscribe = onAbort(call.ended, () => lose(hold, CONSUMER_ENDED));
     this.#holds.add(hold);

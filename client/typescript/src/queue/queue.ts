@@ -60,8 +60,7 @@ export class Queue extends Handle {
     for (const name of ["key", "sequence"] as const)
       if (options[name] === "") throw invalid(name, "a name or left out", "");
     const request = { ...this.address, ...options, value: checkValue("value", value), detached: true };
-    const method = options.sequence ? Tasks.SubmitInSequence : Tasks.Submit;
-    const state = await this.connection.write(method, request, options);
+    const state = await this.connection.write(Tasks.Submit, request, options);
     return new Submitted(this, state.task, (reply) => reply, state);
   }
 
@@ -145,8 +144,7 @@ export class Queue extends Handle {
   async setSchedule(name: string, value: Value, options: ScheduleOptions): Promise<wire.Schedule> {
     checkValue("value", value);
     checkNotZero(checkOptions(options, [...WRITE, ...SCHEDULE]), "maxAttempts");
-    const method = options.forbidOverlap ? Tasks.SetExclusiveSchedule : Tasks.SetSchedule;
-    return this.connection.write(method, { ...this.address, ...options, schedule: name, value }, options);
+    return this.connection.write(Tasks.SetSchedule, { ...this.address, ...options, schedule: name, value }, options);
   }
 
   /** Deletes a schedule, and returns whether it existed. The tasks that it has submitted stay. */

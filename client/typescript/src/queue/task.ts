@@ -36,9 +36,9 @@ export class Task {
   readonly value: Buffer;
   /** The fencing token of this delivery. Above 1, an earlier consumer may have done part of the work. */
   readonly attempt: number;
-  /** How many attempts are used, including this one. 0 with an older sidecar or cluster. */
+  /** How many attempts are used, including this one. */
   readonly attemptsUsed: number;
-  /** How many attempts are allowed. 0 with an older sidecar or cluster. */
+  /** How many attempts are allowed. */
   readonly maxAttempts: number;
   /** The schedule that submitted the task. Empty: a producer did. */
   readonly schedule: string;
@@ -78,7 +78,7 @@ export class Task {
 
   /** Reports that the work begins. From a consumer's first report on, its crash costs only started tasks an attempt. */
   async start(): Promise<void> {
-    if (this.maxAttempts) await this.#write(Tasks.Start, {});
+    await this.#write(Tasks.Start, {});
   }
 
   /** Completes the task. */

@@ -17,12 +17,11 @@ import {
   invalid,
   shorten,
 } from "../arguments";
-import { hasCode, ignore, messageOf, unless } from "../errors";
+import { hasCode, ignore, messageOf } from "../errors";
 import type * as wire from "../generated/messages";
 import { Groups, Messages as MessageMethods } from "../generated/methods";
 import { confirmationIntervalMs, type GroupAddress, type JoinOptions, Member } from "../group/member";
 import { type Message, Messages } from "../group/messages";
-import * as released from "../released";
 import { STREAM_BACKOFF } from "../retry";
 import { onAbort, outlasts, Scope, settledWithin, untilAborted } from "../signals";
 import { RunSet } from "../supervisor";
@@ -201,7 +200,7 @@ class OwnedShards {
 
       if (report && !signal.aborted) {
         this.#apply(report, sent);
-        starts.allow(report.starts ?? released.SHARD_STARTS, started);
+        starts.allow(report.starts ?? 0, started);
         after = report.cursor;
       }
       refreshed.abort();
@@ -276,10 +275,9 @@ class OwnedShards {
       token: grant.token,
       error: shorten(String(messageOf(error))),
     };
-    const response = await this.#untilAccepted(async (signal) => {
-      const failing = this.#connection.read(Groups.FailShard, request, { signal });
-      return (await unless("not_in_this_version", failing)) ?? { retryMs: released.SHARD_RETRY_MS };
-    });
+    const response = await this.#untilAccepted((signal) =>
+      this.#connection.read(Groups.FailShard, request, { signal }),
+    );
 
     if (response?.retryMs) {
       await outlasts(response.retryMs, this.member.signal);

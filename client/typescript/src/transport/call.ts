@@ -1,6 +1,6 @@
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { querystring } from "../builtins";
-import { CoterieError, fromSidecar, ignore, noResponse, unsupported } from "../errors";
+import { CoterieError, fromSidecar, ignore, noResponse } from "../errors";
 import { startTimer } from "../runtime";
 import { onAbort } from "../signals";
 import { type Channel, type ChannelCall, STREAM_WINDOW_BYTES } from "./channel";
@@ -28,7 +28,7 @@ export class Call implements ChannelCall {
   /** Without a request, the caller streams its messages with `send`. */
   constructor(
     readonly channel: Channel,
-    private readonly method: string,
+    readonly method: string,
     private readonly headers: OutgoingHttpHeaders,
     private readonly request?: Uint8Array,
   ) {
@@ -143,7 +143,10 @@ export class Call implements ChannelCall {
   #errorOf(trailers: IncomingHttpHeaders): CoterieError | undefined {
     const { "grpc-status": status, "coterie-code": code, "grpc-message": text } = trailers;
     if (status === GRPC_OK) return undefined;
-    if (status === GRPC_UNIMPLEMENTED && code !== "not_in_this_version") return unsupported(this.method);
+    if (status === GRPC_UNIMPLEMENTED && code !== "not_in_this_version") {
+      const cause = "the sidecar is of an earlier release than this SDK";
+      return new CoterieError("not_in_this_version", `${cause}: upgrade the sidecar before the SDK`);
+    }
 
     const message = querystring.unescape(String(text ?? "the stream to the sidecar broke"));
     return code

@@ -4,6 +4,7 @@ import { checkText, invalid } from "../arguments";
 import { http2, net } from "../builtins";
 import { CoterieError, ignore } from "../errors";
 import { afterPoll, startTimer } from "../runtime";
+import { waitsForVersionCheck } from "./version-check";
 
 /** What the sidecar may send ahead on one stream. The events of a slow watcher stay in the sidecar. */
 export const STREAM_WINDOW_BYTES = 256 * 1024;
@@ -44,6 +45,7 @@ export function parseEndpoint(given: unknown): Target {
 export type Purpose = "calls" | "consumers" | "receivers" | "watches";
 
 export interface ChannelCall {
+  readonly method: string;
   /** Called once the sidecar has answered, so a call that fails earlier has certainly not been applied. */
   start(session: ClientHttp2Session): void;
   end(error: CoterieError): void;
@@ -59,6 +61,9 @@ export class Channel {
   readonly #session: ClientHttp2Session;
   readonly #calls = new Set<ChannelCall>();
   readonly #busy = new Set<ChannelCall>();
+  /** The calls that wait for the version check. */
+  readonly #unchecked = new Set<ChannelCall>();
+  #check: "due" | "running" | "passed" = "due";
   #pinger = this.#pingLater();
   #silentIntervals = 0;
   /** The cancelled streams that no answered ping has followed. */
@@ -68,6 +73,7 @@ export class Channel {
   constructor(
     private readonly target: Target,
     readonly purpose: Purpose,
+    private readonly checkVersion: () => Promise<void>,
     private readonly onClosed: () => void,
   ) {
     const socket = (this.#socket = net.connect(target.address));
@@ -84,7 +90,7 @@ export class Channel {
       if (!this.isUsable) return;
       this.#isConnected = true;
       session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
-      for (const call of [...this.#calls]) call.start(session);
+      for (const call of this.#calls.difference(this.#unchecked)) call.start(session);
     });
   }
 
@@ -96,11 +102,32 @@ export class Channel {
   add(call: ChannelCall): void {
     this.#calls.add(call);
     this.setBusy(call, true);
-    if (this.#isConnected) call.start(this.#session);
+    if (this.#check !== "passed" && waitsForVersionCheck(call.method)) {
+      this.#unchecked.add(call);
+      if (this.#check === "due") void this.#startAfterCheck();
+    } else if (this.#isConnected) {
+      call.start(this.#session);
+    }
+  }
+
+  /** No failure is remembered, so the next call checks again. */
+  async #startAfterCheck(): Promise<void> {
+    this.#check = "running";
+    let failure = await this.checkVersion().then(ignore, (error: unknown) => error as CoterieError);
+    if (!this.isUsable) failure ??= this.unreachable("it is closing the connection");
+    this.#check = failure ? "due" : "passed";
+
+    const calls = [...this.#unchecked];
+    this.#unchecked.clear();
+    for (const call of calls) {
+      if (failure) call.end(failure);
+      else if (this.#calls.has(call)) call.start(this.#session);
+    }
   }
 
   remove(call: ChannelCall): void {
     this.#calls.delete(call);
+    this.#unchecked.delete(call);
     this.setBusy(call, false);
   }
 

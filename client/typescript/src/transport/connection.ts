@@ -14,6 +14,7 @@ import { decode, encode, type Method } from "./fields";
 import { type Lane, LANES } from "./lanes";
 import { afterSending, type EncodedRequest, OperationStream, sidecarTimeoutMs, TIMEOUT_MS_MAX } from "./operations";
 import { StreamStarts } from "./stream-starts";
+import { VERSION_CHECK } from "./version-check";
 import { beginWrite, finishWrite, renumber, toRequestId, type WriteId } from "./write-id";
 import { WritesInFlight } from "./writes-in-flight";
 
@@ -257,10 +258,23 @@ export class Connection {
 
   #connect(purpose: Purpose): Channel {
     const channel: Channel = this.untraced(
-      () => new Channel(this.target, purpose, () => this.#channels.delete(channel)),
+      () =>
+        new Channel(
+          this.target,
+          purpose,
+          () => this.#checkVersion(channel),
+          () => this.#channels.delete(channel),
+        ),
     );
     this.#channels.add(channel);
     return channel;
+  }
+
+  /** Only the calls that wait for the check keep the process alive. */
+  async #checkVersion(channel: Channel): Promise<void> {
+    const call = new Call(channel, VERSION_CHECK.method, this.#credentials, VERSION_CHECK.request);
+    channel.setBusy(call, false);
+    while (await call.next());
   }
 
   async #persist<A>(request: EncodedRequest<A>, earlierStreams?: Promise<void>, isRepeatable = true): Promise<A> {

@@ -6,7 +6,7 @@
 //
 // Every call takes this path, so an operation has no timer. One timer serves the earliest deadline.
 import { Reader, Writer } from "protobufjs/minimal";
-import { CoterieError, fromSidecar, hasCode, ignore, messageOf, noResponse, unsupported } from "../errors";
+import { CoterieError, fromSidecar, hasCode, ignore, messageOf, noResponse } from "../errors";
 import { decodeFailure } from "../generated/methods";
 import { afterPoll, nextTick, now, startTimer } from "../runtime";
 import { onAbort, TIMER_MS_MAX } from "../signals";
@@ -236,7 +236,7 @@ export class OperationStream {
         else request.onLate?.(response);
       } else {
         const error = seek(TAGS.failure)
-          ? readFailure(reader, request.method.name)
+          ? readFailure(reader)
           : new CoterieError("disconnected", "the sidecar ended the operation without a result", "later");
         this.#fail(operation, afterSending(error, request.ids));
       }
@@ -292,9 +292,7 @@ export class OperationStream {
   }
 }
 
-function readFailure(reader: Reader, method: string): CoterieError {
+function readFailure(reader: Reader): CoterieError {
   const { code, message, retry, nextNumber } = decodeFailure(reader, reader.uint32() + reader.pos);
-  // A sidecar finds no request in an operation that is newer than itself.
-  const isTooNew = code === "invalid_argument" && message.includes("not known to this version");
-  return isTooNew ? unsupported(method) : fromSidecar(code, message, retry, nextNumber);
+  return fromSidecar(code, message, retry, nextNumber);
 }
