@@ -2,7 +2,6 @@ package dev.coterie;
 
 import dev.coterie.internal.Wire;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.Function;
 
 /** A barrier that opens when a group has a number of members. Every member counts, however it joined. */
 public final class Barrier {
@@ -25,23 +24,19 @@ public final class Barrier {
   /** Works as {@link #enter()} does, and joins with options. */
   public CompletableFuture<LocalMember> enter(JoinOptions options) {
     Arguments.required("options", options);
-    return group.joins.start(Route.WAIT_FOR_MEMBERS, (scope, joined) -> ReleasedSidecar.lacksWaits(scope, group)
-        .thenCompose(isOld -> isOld
-            ? ReleasedSidecar.enterBarrier(scope, group, size, wait -> joinAndWait(scope, options, joined, wait))
-            : joinAndWait(scope, options, joined, member -> waitAs(scope, member.id()))));
+    return group.joins.start(Route.WAIT_FOR_MEMBERS, (scope, joined) -> joinAndWait(scope, options, joined));
   }
 
   /** Completes when the group has enough members. It does not join, and waits for a group that does not exist yet. */
   public CompletableFuture<Void> opened() {
-    return group.caller.run(Route.WAIT_FOR_MEMBERS, scope -> Futures.recover(
-        waitAs(scope, 0), "not_in_this_version", () -> ReleasedSidecar.awaitMembers(scope, group, size)));
+    return group.caller.run(Route.WAIT_FOR_MEMBERS, scope -> waitAs(scope, 0));
   }
 
-  private CompletableFuture<LocalMember> joinAndWait(Scope scope, JoinOptions options,
-      CompletableFuture<Membership> joined, Function<Membership, CompletableFuture<Void>> wait) {
+  private CompletableFuture<LocalMember> joinAndWait(
+      Scope scope, JoinOptions options, CompletableFuture<Membership> joined) {
     CompletableFuture<Membership> joining = Membership.join(scope, group, options.outlastingDrain());
     joining.thenAccept(joined::complete);
-    return joining.thenCompose(member -> wait.apply(member)
+    return joining.thenCompose(member -> waitAs(scope, member.id())
         .whenComplete((ignored, error) -> {
           if (error != null) {
             member.abandon();

@@ -30,7 +30,7 @@ public final class Catalog {
         .setPrefix(Arguments.text("prefix", prefix)).setLimit(GROUPS_IN_PAGE);
     return caller.list(Route.LIST_GROUPS, request,
         page -> page.getMore() ? request.setAfter(page.getNextAfter()) : null,
-        page -> ReleasedSidecar.withPrefix(page, prefix), GroupInfo::of);
+        Wire.ListGroupsResponse::getGroupsList, GroupInfo::of);
   }
 
   /** Lists the maps whose names have a prefix. */

@@ -31,7 +31,7 @@ record Delivery(Topic<?, ?> queue, Wire.Task wire) {
   CompletableFuture<Void> start(Scope scope) {
     var request = Wire.StartRequest.newBuilder().setGroup(queue.groupName()).setPartitionGroup(queue.partitionGroup())
         .setQueue(queue.name()).setTask(wire.getTask()).setAttempt(wire.getAttempt());
-    return ReleasedSidecar.delivered(this) ? Futures.done() : send(scope, Route.START, request);
+    return send(scope, Route.START, request);
   }
 
   /** The reply may be null. */

@@ -264,8 +264,8 @@ public final class DistributedMap<V> {
   }
 
   private Function<Scope, CompletableFuture<Long>> write(String key, V value, OptionalLong revision, Lifetime life) {
-    if (!Arguments.required("lifetime", life).isPermanent()) {
-      // An older sidecar would ignore the lifetime of a put, but it rejects a transaction.
+    if (Arguments.required("lifetime", life).isEphemeral) {
+      // Only a transaction names the entry's owner.
       Transaction<V> transaction = transaction().put(key, value, life);
       revision.ifPresent(expected -> transaction.ifRevision(key, expected));
       return scope -> caller.call(scope, Route.TRANSACT, caller.entryOwner.adopt(transaction.request))
@@ -275,6 +275,9 @@ public final class DistributedMap<V> {
     var request = Wire.PutRequest.newBuilder().setMap(name).setPartitionGroup(partitionGroup)
         .setKey(Arguments.text("key", key)).setValue(Values.encode("value", codec, value));
     revision.ifPresent(expected -> request.setIfRevision(expected).setIfAbsent(expected == 0));
+    if (life.ttlMs != 0) {
+      request.setTtlMs(life.ttlMs);
+    }
     addFence(request::setFence);
     return scope -> caller.call(scope, Route.PUT, request).thenApply(Wire.PutResponse::getRevision);
   }

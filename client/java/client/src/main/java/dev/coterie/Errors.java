@@ -35,10 +35,6 @@ final class Errors {
     return permanent("unreachable", "the client was closed");
   }
 
-  static CoterieException unsupported(String feature) {
-    return permanent("not_in_this_version", "the sidecar does not support " + feature + ": upgrade the sidecar");
-  }
-
   static Throwable unwrap(Throwable error) {
     return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
   }

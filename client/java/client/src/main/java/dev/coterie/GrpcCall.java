@@ -131,7 +131,8 @@ abstract class GrpcCall {
     if (status.equals("0")) {
       ended.complete(null);
     } else if (isUnimplemented && !code.equals("not_in_this_version")) {
-      fail(Errors.unsupported(method));
+      String cause = "the sidecar is of an earlier release than this SDK";
+      fail(Errors.permanent("not_in_this_version", cause + ": upgrade the sidecar before the SDK"));
     } else if (code.isEmpty()) {
       fail(Errors.disconnected(message));
     } else {

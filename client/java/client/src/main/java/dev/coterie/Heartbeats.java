@@ -7,7 +7,7 @@ import java.util.function.Supplier;
 /** Tells the sidecar that a consumer is alive, from a task's start until its settlement. */
 final class Heartbeats {
   /** A quarter of the shortest hold time. A faster handler costs no heartbeat. */
-  static final long INTERVAL_MS = 250;
+  private static final long INTERVAL_MS = 250;
   private static final long TIMEOUT_MS = 1_000;
 
   private final Caller caller;

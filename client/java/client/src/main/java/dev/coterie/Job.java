@@ -33,12 +33,12 @@ public sealed class Job<T> permits Task {
     return Integer.toUnsignedLong(wire.getAttempt());
   }
 
-  /** Returns how many attempts are used, including this one, or 0 if the sidecar is too old to tell. */
+  /** Returns how many attempts are used, including this one. */
   public final int attemptsUsed() {
     return wire.getAttemptsUsed();
   }
 
-  /** Returns how many attempts are allowed, or 0 if the sidecar is too old to tell. */
+  /** Returns how many attempts are allowed. */
   public final int maxAttempts() {
     return wire.getMaxAttempts();
   }

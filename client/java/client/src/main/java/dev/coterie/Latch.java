@@ -33,9 +33,7 @@ public final class Latch {
     return caller.run(Route.WAIT_FOR_NUMBER, scope -> {
       // A wait carries no fence, so this read records the token.
       CompletableFuture<?> recorded = done.map.fence == null ? Futures.done() : done.read(scope);
-      return recorded.thenCompose(_ -> Futures.recover(
-          caller.await(scope, Route.WAIT_FOR_NUMBER, request),
-          "not_in_this_version", () -> ReleasedSidecar.awaitNumber(scope, done, sum -> sum >= count)));
+      return recorded.thenCompose(_ -> caller.await(scope, Route.WAIT_FOR_NUMBER, request));
     });
   }
 }

@@ -36,8 +36,4 @@ public final class Lifetime {
   public Lifetime withTtl(Duration ttl) {
     return new Lifetime(Arguments.positiveMillis("ttl", ttl), isEphemeral);
   }
-
-  boolean isPermanent() {
-    return this == PERMANENT;
-  }
 }

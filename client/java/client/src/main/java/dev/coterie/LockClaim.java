@@ -60,10 +60,6 @@ record LockClaim<L extends Lease>(
     Deadline sent = Deadline.now();
     return call.start(timeoutMs).thenCompose(grant -> {
       L lease = newLease.apply(lock, grant);
-      if (permits != 0 && grant.getShare() == 0) { // An older sidecar grants the whole lock.
-        lease.giveBack();
-        throw Errors.unsupported("shares of a lock (semaphores and read locks)");
-      }
       return lease.start(call.stream, sent, holder).thenApply(ignored -> lease);
     });
   }

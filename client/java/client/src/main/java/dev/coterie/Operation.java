@@ -63,9 +63,8 @@ final class Operation<R> {
       call.succeed(call.route.parser().get().parseFrom(batch, offset, length));
     } else if (field == Wire.Result.FAILURE_FIELD_NUMBER) {
       Wire.Failure failure = Wire.Failure.parser().parseFrom(batch, offset, length);
-      call.retryOrFail(ReleasedSidecar.isUnknownOperation(failure)
-          ? Errors.unsupported(call.route.method())
-          : Errors.fromSidecar(failure.getCode(), failure.getMessage(), failure.getRetry(), failure.getNextNumber()));
+      call.retryOrFail(
+          Errors.fromSidecar(failure.getCode(), failure.getMessage(), failure.getRetry(), failure.getNextNumber()));
     } else {
       call.retryOrFail(Errors.permanent("protocol", "the sidecar's response has no result of the expected kind"));
     }

@@ -127,7 +127,7 @@ final class OwnedShards {
     if (validity.isPast()) {
       pause();
     } else {
-      starts.allow(report.hasStarts() ? report.getStarts() : ReleasedSidecar.SHARD_STARTS);
+      starts.allow(report.getStarts());
       resume();
       changed.forEach(this::start);
     }
@@ -179,7 +179,7 @@ final class OwnedShards {
     // The call has no timeout, because an abandoned one could give the shard away during the next run.
     var reported =
         caller.loop.repeat(untilEnd, Errors::isTemporary, () -> caller.call(untilEnd, Route.FAIL_SHARD, request, 0));
-    ReleasedSidecar.shardRetryMs(reported).whenComplete((retryMs, error) -> {
+    reported.thenApply(Wire.FailShardResponse::getRetryMs).whenComplete((retryMs, error) -> {
       if (error != null) {
         releaseAtOnce(grant);
       } else if (retryMs == 0) {

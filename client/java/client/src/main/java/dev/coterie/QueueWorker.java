@@ -110,9 +110,7 @@ final class QueueWorker<T, R> extends ConsumerStream {
     while (canStart() && !waiting.isEmpty()) {
       var attempt = new TaskAttempt<>(queue, waiting.remove(), options.retry, handler);
       running.add(attempt);
-      if (!ReleasedSidecar.delivered(attempt.task)) {
-        heartbeats.start();
-      }
+      heartbeats.start();
 
       attempt.run(this::pauseIfAllHang).whenComplete((ignored, error) -> {
         running.remove(attempt);

@@ -37,8 +37,7 @@ public final class RateLimiter {
         .setPartitionGroup(taken.map.partitionGroup).setPermits(permits).setLimit(limit).setPeriodMs(periodMs)
         .setWaitMs(Arguments.DURATION_MAX.toMillis());
     taken.map.addFence(request::setFence);
-    return caller.run(Route.TAKE_PERMITS, scope -> Futures.recover(
-        take(scope, request), "not_in_this_version", () -> ReleasedSidecar.takePermits(scope, taken, permits, limit)));
+    return caller.run(Route.TAKE_PERMITS, scope -> take(scope, request));
   }
 
   /** Repeats a failed wait only after a read has shown that the outage is over. */

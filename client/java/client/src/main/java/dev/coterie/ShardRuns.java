@@ -11,7 +11,7 @@ final class ShardRuns {
   /** The most shards that a group can have. */
   static final int SHARDS_MAX = 4_096;
   /** How long a shard's work pauses after it has ended by itself. */
-  static final long RERUN_PAUSE_MS = 1_000;
+  private static final long RERUN_PAUSE_MS = 1_000;
   /** How long a run waits for the shard's earlier one. It equals the default release timeout. */
   private static final long EARLIER_RUN_TIMEOUT_MS = 5_000;
   /** How long running handlers may continue after their shard's work has failed. */

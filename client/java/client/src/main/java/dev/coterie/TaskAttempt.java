@@ -64,7 +64,7 @@ final class TaskAttempt<T, R> {
   }
 
   void onUnansweredHeartbeat(long waitedMs) {
-    if (work == null || ReleasedSidecar.delivered(task)) {
+    if (work == null) {
       return;
     }
     unansweredMs += waitedMs;
@@ -89,10 +89,6 @@ final class TaskAttempt<T, R> {
       task.warn("cancelled work has not returned", null);
       onOverdue.run();
     });
-
-    if (ReleasedSidecar.delivered(task)) {
-      ReleasedSidecar.keepExtended(scope, task, work, 0);
-    }
     return work.result;
   }
 
@@ -146,9 +142,6 @@ final class TaskAttempt<T, R> {
 
     if (failure instanceof PermanentException) {
       return untilDecided(() -> task.fail(scope, Objects.toString(failure.getMessage(), failure.toString())));
-    }
-    if (retry != null && ReleasedSidecar.delivered(task)) {
-      return untilDecided(() -> ReleasedSidecar.applyPolicy(scope, task, retry, failure.toString()));
     }
     var request = Wire.RequeueRequest.newBuilder().setReason(failure.toString());
     return untilDecided(() -> task.requeue(scope, retry == null ? request : request.setRetry(retry.wire)));

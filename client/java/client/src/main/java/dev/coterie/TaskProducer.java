@@ -7,7 +7,6 @@ import java.util.concurrent.CompletableFuture;
 public final class TaskProducer<T, R> {
   private final Topic<T, R> queue;
   private final Wire.SubmitRequest options;
-  private final Route<Wire.TaskState> route;
 
   TaskProducer(Topic<T, R> queue, SubmitOptions options) {
     this(queue, options.wire, "");
@@ -16,7 +15,6 @@ public final class TaskProducer<T, R> {
   private TaskProducer(Topic<T, R> queue, Wire.SubmitRequest options, String sequence) {
     this.queue = queue;
     this.options = options.toBuilder().setSequence(sequence).build();
-    route = sequence.isEmpty() ? Route.SUBMIT : Route.SUBMIT_IN_SEQUENCE;
   }
 
   /** Returns another producer of the same queue and sequence, whose tasks have these options. */
@@ -44,16 +42,16 @@ public final class TaskProducer<T, R> {
   public CompletableFuture<R> submit(T value) {
     var request = request(value);
     if (options.getCompleteWhen() == Wire.CompleteWhen.COMPLETE_WHEN_ACCEPTED) {
-      return queue.caller().request(route, request, accepted -> null);
+      return queue.caller().request(Route.SUBMIT, request, accepted -> null);
     }
-    return queue.caller().run(route,
-        scope -> queue.caller().call(scope, route, request).thenCompose(state -> handle(state).settled(scope)),
+    return queue.caller().run(Route.SUBMIT,
+        scope -> queue.caller().call(scope, Route.SUBMIT, request).thenCompose(state -> handle(state).settled(scope)),
         SubmittedTask::reply);
   }
 
   /** Submits a task, and completes as soon as the cluster has committed it. */
   public CompletableFuture<SubmittedTask<R>> enqueue(T value) {
-    return queue.caller().request(route, request(value), this::handle);
+    return queue.caller().request(Route.SUBMIT, request(value), this::handle);
   }
 
   /** Enqueues a task unless one with this idempotency key was submitted, in which case it returns that one. */
@@ -61,7 +59,7 @@ public final class TaskProducer<T, R> {
     if (Arguments.text("key", key).isEmpty()) {
       throw new IllegalArgumentException("key: is empty; pass an idempotency key, or use enqueue");
     }
-    return queue.caller().request(route, request(value).setKey(key), this::handle);
+    return queue.caller().request(Route.SUBMIT, request(value).setKey(key), this::handle);
   }
 
   /** Returns the task with this ID, which another process may have submitted. */
@@ -85,8 +83,7 @@ public final class TaskProducer<T, R> {
         .setSchedule(Arguments.text("name", name)).setValue(Values.encode("value", queue.values(), value))
         .setMaxAttempts(options.getMaxAttempts()).setPriority(options.getPriority())
         .setRetentionMs(options.getRetentionMs()).setHoldMs(options.getHoldMs());
-    var setter = request.getForbidOverlap() ? Route.SET_EXCLUSIVE_SCHEDULE : Route.SET_SCHEDULE;
-    return queue.caller().request(setter, request, ScheduleInfo::of);
+    return queue.caller().request(Route.SET_SCHEDULE, request, ScheduleInfo::of);
   }
 
   private Wire.SubmitRequest.Builder request(T value) {

@@ -14,6 +14,7 @@ final class Transport {
   private final ArrayDeque<GrpcConnection> connections = new ArrayDeque<>();
   private final List<OperationStream> ordinaryStreams = new ArrayList<>();
   private final List<OperationStream> priorityStreams = new ArrayList<>();
+  private final VersionCheck versionCheck = new VersionCheck(this::openUnchecked);
   private boolean isClosed;
 
   Transport(IoLoop loop, Endpoint endpoint, String token) {
@@ -31,6 +32,10 @@ final class Transport {
   }
 
   void open(GrpcCall call) {
+    versionCheck.admit(call);
+  }
+
+  private void openUnchecked(GrpcCall call) {
     if (isClosed) {
       call.fail(Errors.closed());
     } else if (!call.ended.isDone()) {
