@@ -71,8 +71,6 @@ sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
 RELEASED_SIDECARS := $(RELEASED:%=target/released/%/coterie-sidecar)
-# The released sidecars with which the present SDKs run their scenarios.
-SDK_RELEASED_SIDECARS := $(filter-out %/$(FIRST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS))
 UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
@@ -322,13 +320,12 @@ ifneq ($(KUBERNETES),no)
 endif
 endif
 
-test-released: needs-cargo needs-go $(SDK_RELEASED_SIDECARS) ## each release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-cargo needs-go ## each release's SDKs, programs, configuration files and manifests against this tree
 	$(BUILD)
 ifeq ($(SHORT),yes)
 	for commit in $(RELEASED); do tests/released/run.sh $$commit -m 'not long'; done
 else
 	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
-	for sidecar in $(SDK_RELEASED_SIDECARS); do $(sdk_suite) SDK_FLAGS=--released="$(CURDIR)/$$sidecar"; done
 endif
 
 # Builds all programs of the first release, and prints their directory.

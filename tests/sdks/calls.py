@@ -50,7 +50,7 @@ def _java() -> set[str]:
 
 
 def _python() -> set[str]:
-    code = _code("python/src", "**/*.py", without=("_methods.py", "_error.py", "v1/*"))
+    code = _code("python/src", "**/*.py", without=("_methods.py", "v1/*"))
     through_helpers = {f"Tasks.{method}" for method in re.findall(r'\._\w+\("([A-Z]\w+)", ', code)}
     return through_helpers | _calls(r'"(\w+)/(\w+)"', code)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import re
 import signal
 import urllib.request
 from collections.abc import Iterator
@@ -72,15 +71,8 @@ class Sidecar:
         return self.pid is not None
 
 
-def _supported_machine_version(health: str) -> int:
-    with _http.open(f"{health}/metrics", timeout=HTTP_TIMEOUT) as reply:
-        [version] = re.findall(rb"^coterie_supported_machine_version (\d+)", reply.read(), re.MULTILINE)
-    return int(version)
-
-
 class Cluster:
     def __init__(self, running: LocalCluster) -> None:
-        self.machine_version = _supported_machine_version(running.sidecars[0]["health"])
         self._sidecars = {
             item["name"]: Sidecar(item["name"], item["api"], item["socket"], item["pid"]) for item in running.sidecars
         }

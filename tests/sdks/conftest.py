@@ -23,7 +23,6 @@ KINDS = ["members", "clients"]
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--language", action="append", choices=list(LANGUAGES), help="an SDK to test; default: all")
     parser.addoption("--sidecars", action="append", choices=KINDS, help="the sidecars that it calls; default: both")
-    parser.addoption("--released", type=Path, help="the absolute path of a release's sidecar")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -58,10 +57,9 @@ def language(request: pytest.FixtureRequest) -> Language:
 
 @pytest.fixture(scope="session")
 def cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
-    sidecar = pytestconfig.getoption("released") or BIN / "coterie-sidecar"
     clients = SIDECARS if "clients" in (pytestconfig.getoption("sidecars") or KINDS) else 0
     options = [f"--members={SIDECARS}", f"--clients={clients}", f"--restart-delay={RESTART_DELAY}"]
-    with local_cluster(*options, sidecar=sidecar) as running:
+    with local_cluster(*options, sidecar=BIN / "coterie-sidecar") as running:
         yield Cluster(running)
 
 
@@ -78,14 +76,7 @@ async def shared_driver(language: Language) -> AsyncIterator[SharedDriver]:
 
 
 @pytest.fixture
-async def world(
-    request: pytest.FixtureRequest, cluster: Cluster, shared_driver: SharedDriver, kind: str
-) -> AsyncIterator[World]:
-    if any(cluster.machine_version <= mark.args[0] for mark in request.node.iter_markers("sidecar_newer_than")):
-        pytest.skip("this release's sidecar lacks this")
-    if any(cluster.machine_version > mark.args[0] for mark in request.node.iter_markers("sidecar_up_to")):
-        pytest.skip("only an older sidecar refuses this")
-
+async def world(cluster: Cluster, shared_driver: SharedDriver, kind: str) -> AsyncIterator[World]:
     async with AsyncExitStack() as cleanup:
         world = World(cluster, cluster.sidecars(kind), shared_driver.language, await shared_driver.get(), cleanup)
         yield world

@@ -27,6 +27,11 @@ class FakeSidecar:
     def __init__(self) -> None:
         self.request_ids: list[tuple[UUID, ...]] = []
         """The client ID and the request ID of each attempt since `reject_with`. Empty for a read."""
+        self.is_of_earlier_release = False
+        """Whether it lacks `Maps.EndEphemeral`, by which an SDK checks its version."""
+        self.check_errors: list[str] = []
+        """The codes with which it rejects the next version checks."""
+        self.checks = 0
         self._codes: list[str] = []
         self._advice = "later"
         self._next_number = 0
@@ -40,6 +45,8 @@ class FakeSidecar:
         methods.append(("Operations", "Stream", grpc.stream_stream_rpc_method_handler(self._operations)))
         methods.append(("Tasks", "Consume", grpc.unary_stream_rpc_method_handler(self._consume)))
         methods.append(("Groups", "JoinStream", grpc.unary_stream_rpc_method_handler(self._refuse_join)))
+        methods.append(("Maps", "EndEphemeral", grpc.unary_unary_rpc_method_handler(self._check_version)))
+        methods.append(("ClusterInfo", "Status", grpc.unary_unary_rpc_method_handler(_status)))
         handlers = [
             grpc.method_handlers_generic_handler(f"coterie.v1.{service}", {method: handler})
             for service, method, handler in methods
@@ -70,6 +77,15 @@ class FakeSidecar:
             return None
         self._has_rejected.set()
         return self._codes.pop(0)
+
+    async def _check_version(self, _: bytes, context: Any) -> bytes:
+        self.checks += 1
+        if self.is_of_earlier_release:
+            metadata = ("coterie-code", "not_found"), ("coterie-retry", "never")
+            await context.abort(grpc.StatusCode.UNIMPLEMENTED, "", metadata)
+        if self.check_errors:
+            await _reject(context, self._failure(self.check_errors.pop(0)))
+        return b""
 
     async def _consume(self, _: bytes, context: Any) -> AsyncIterator[bytes]:
         """Delivers task 1 at once, and task 2 after a rejection."""
@@ -105,6 +121,10 @@ class FakeSidecar:
                     kind = str(operation.WhichOneof("request"))
                     response = {kind: RESULTS[kind][2]}
                 yield v1.ResultBatch(results=[v1.Result(id=operation.id, **response)]).SerializeToString()
+
+
+async def _status(_: bytes, context: Any) -> bytes:
+    return v1.StatusResponse(member="fake", state="running").SerializeToString()
 
 
 def _ids_in_metadata(context: Any) -> list[UUID]:

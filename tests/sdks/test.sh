@@ -2,7 +2,6 @@
 # Runs the scenarios of all SDKs, against a cluster that they start: ./test.sh [options] [pytest arguments]
 #   --language=NAME    go, java, python, rust or typescript. May be repeated. Default: all.
 #   --sidecars=KIND    the sidecars that the SDKs call, members or clients. May be repeated. Default: both.
-#   --released=FILE    runs this sidecar of a release (an absolute path), which tests each SDK's fallback.
 # COTERIE_BIN: the directory of `coterie`, `coterie-sidecar` and `coterie-sdk-driver`. Default: target/debug.
 set -euo pipefail
 COTERIE_BIN=$(realpath -m "${COTERIE_BIN:-$(dirname "${BASH_SOURCE[0]}")/../../target/debug}")

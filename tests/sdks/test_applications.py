@@ -16,7 +16,6 @@ from sdk import Client, Group, Guard
 from table import Stopwatch
 from world import World
 
-pytestmark = pytest.mark.sidecar_newer_than(12)
 cell = pytest.mark.cell
 
 HOUR_MS = 3_600_000
@@ -254,7 +253,6 @@ async def test_a_frozen_holder(world: World, here: Client, name: str, stopwatch:
     await frozen.driver.logged("lock lost")
 
 
-@pytest.mark.sidecar_newer_than(13)
 @pytest.mark.parametrize("of", [None, 4])
 async def test_frozen_waiters_cost_one_lease(world: World, here: Client, name: str, of: int | None) -> None:
     frozen = await world.spawn()

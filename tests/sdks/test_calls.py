@@ -10,12 +10,17 @@ LEASED_MEMBERSHIP = dict.fromkeys(
     "They serve callers that cannot keep a stream open. This SDK holds a membership with Groups.JoinStream.",
 )
 
+ALIASES = {
+    "Tasks.SubmitInSequence": "It is the same as Tasks.Submit with `sequence`.",
+    "Tasks.SetExclusiveSchedule": "It is the same as Tasks.SetSchedule with `forbid_overlap`.",
+}
+
 EXCEPTIONS: dict[str, dict[str, str]] = {
-    "go": LEASED_MEMBERSHIP,
-    "java": LEASED_MEMBERSHIP,
-    "python": LEASED_MEMBERSHIP,
-    "rust": {},
-    "typescript": LEASED_MEMBERSHIP,
+    "go": ALIASES | LEASED_MEMBERSHIP,
+    "java": ALIASES | LEASED_MEMBERSHIP,
+    "python": ALIASES | LEASED_MEMBERSHIP,
+    "rust": ALIASES,
+    "typescript": ALIASES | LEASED_MEMBERSHIP,
 }
 """The calls that each SDK leaves out, each with the reason."""
 

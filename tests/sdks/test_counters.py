@@ -125,7 +125,6 @@ async def test_a_cancelled_waiter_takes_no_permit(here: Client, name: str) -> No
     assert await entries.counter("key").get() == 1
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_waiters_of_several_processes_are_served_in_order(
     world: World, here: Client, there: Client, name: str
 ) -> None:
@@ -141,7 +140,6 @@ async def test_waiters_of_several_processes_are_served_in_order(
         await waiters.pop(0)
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_waiters_cost_at_most_about_one_write_for_each_permit(here: Client, there: Client, name: str) -> None:
     limiters = [client.map(name).rate_limiter("key", limit=20, period_ms=100) for client in (here, there)] * 60
     before = await here.map(name).put("mark")

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-import pytest
-
 from protocol import until
 from sdk import Client
 from world import World
-
-pytestmark = pytest.mark.sidecar_newer_than(13)
 
 
 async def exists(client: Client, name: str, key: str) -> bool:

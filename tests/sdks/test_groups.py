@@ -44,7 +44,6 @@ async def test_configuring_a_group_keeps_its_other_settings(here: Client, name: 
     assert await here.group(name).configure(max_members=4) == Like(max_members=4, release_timeout_ms=500)
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_terms_are_listed_latest_first_with_the_cause_of_their_end(here: Client, name: str) -> None:
     first, second = await here.group(name).join(), await here.group(name).join()
     ended = await first.elected()
@@ -314,7 +313,6 @@ async def test_listings_name_groups_maps_locks_and_queues(here: Client, name: st
     assert await here.queues(name) == [{"name": queue, "ready": 1} for queue in queues]
 
 
-@pytest.mark.sidecar_newer_than(12)
 async def test_the_only_candidate_is_not_elected_again_while_its_work_hangs(here: Client, name: str) -> None:
     group = here.group(name)
     leading = group.lead(lingers=True)

@@ -94,7 +94,6 @@ async def test_a_broken_connection_loses_its_locks_and_shares(world: World, name
             await guard.release()
 
 
-@pytest.mark.sidecar_newer_than(7)  # An older client sidecar renews a lock that another sidecar has released.
 async def test_a_holder_learns_that_its_lock_was_revoked(world: World, here: Client, name: str) -> None:
     guard = await here.lock(name).acquire()
     await world.sidecars[1].http("POST", f"/v1/locks/{name}/release", {"token": str(guard["token"])})
@@ -147,7 +146,6 @@ async def test_readers_share_a_lock_and_do_not_overtake_a_writer(here: Client, t
     await here.map(name).fenced(writer["fence"]).put("key")
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_a_waiter_outlasts_the_full_queue_of_a_lock(here: Client, there: Client, name: str) -> None:
     holder = await here.lock(name).acquire()
     # The holder's renewals wait behind its client's earlier requests. One burst would make this a test of speed.

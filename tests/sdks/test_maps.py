@@ -61,7 +61,6 @@ async def test_more_writes_than_a_stream_takes_are_all_applied_and_listed(here: 
     assert [entry["key"] for entry in await entries.entries("key/")] == keys
 
 
-@pytest.mark.sidecar_newer_than(13)
 async def test_a_listing_shows_no_half_of_a_transaction(here: Client, there: Client, name: str) -> None:
     # Each of these values fills a page.
     await asyncio.gather(*(here.map(name).put(key, "x" * 600_000) for key in "bcd"))

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-import pytest
-
 from protocol import Like, fails, until
 from sdk import Client, Queue
 from world import World
@@ -23,7 +21,6 @@ async def test_a_crashed_leader_is_followed_by_the_next_member(world: World, her
     assert await here.group(name).member_ids() == [successor["id"]]
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_the_lock_and_the_share_of_a_crashed_holder_are_free_before_their_leases_end(
     world: World, here: Client, name: str
 ) -> None:
@@ -81,7 +78,6 @@ async def test_a_paused_process_loses_its_lock_share_and_task_while_a_living_one
     assert (await worker.next())["id"] == later["id"]
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_the_crash_of_a_parallel_worker_uses_an_attempt_of_exactly_the_started_tasks(
     world: World, queue: Queue, name: str
 ) -> None:
@@ -103,7 +99,6 @@ async def test_the_crash_of_a_parallel_worker_uses_an_attempt_of_exactly_the_sta
         assert (await left.consume().next())["attempts_used"] == 1
 
 
-@pytest.mark.sidecar_newer_than(12)
 async def test_the_hold_time_of_a_finished_task_does_not_shield_a_frozen_worker(
     world: World, queue: Queue, name: str
 ) -> None:
@@ -167,7 +162,6 @@ async def test_the_applications_of_a_paused_sidecar_stop_acting_before_others_ma
     assert await adding == await here.map(name).counter("count").get() == 1
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_a_handler_is_cancelled_while_its_sidecar_is_silent(world: World, queue: Queue, name: str) -> None:
     client, proxy = await world.proxied()
     watch = client.map(name).watch("watched")

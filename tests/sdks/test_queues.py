@@ -58,7 +58,6 @@ async def test_a_requeued_task_is_a_dead_letter_after_its_last_attempt(queue: Qu
         await submitted.end()
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_a_delivery_counts_its_attempts_and_a_dead_letter_has_the_last_reason(queue: Queue) -> None:
     submitted, consumer = await queue.submit(max_attempts=2), queue.consume()
     for used in (1, 2):
@@ -232,7 +231,6 @@ async def test_a_task_is_for_one_member_or_for_everyone(queue: Queue, here: Clie
         await for_all.end()
 
 
-@pytest.mark.sidecar_newer_than(13)
 async def test_a_task_for_member_0_is_refused_and_goes_to_no_other(queue: Queue) -> None:
     with fails("invalid_argument", "member"):
         await queue.submit("for the leader of a group that has none", member=0)

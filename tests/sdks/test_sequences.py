@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
 from protocol import Like, fails, until
 from sdk import Client, Queue
-
-pytestmark = pytest.mark.sidecar_newer_than(7)
 
 
 async def test_a_sequence_keeps_its_order_through_a_retry_and_delays_no_other(queue: Queue) -> None:
@@ -61,7 +57,6 @@ async def test_a_wrong_sequence_is_refused(queue: Queue) -> None:
         await queue.submit(sequence="ada", everyone=True)
 
 
-@pytest.mark.sidecar_newer_than(12)
 async def test_a_queue_can_be_told_to_continue_past_a_dead_letter(queue: Queue) -> None:
     await queue.configure(halt_on_dead_letter=False)
     for step in ("mail", "text"):
@@ -71,7 +66,6 @@ async def test_a_queue_can_be_told_to_continue_past_a_dead_letter(queue: Queue) 
     assert (await consumer.next())["value"] == "text"
 
 
-@pytest.mark.sidecar_newer_than(13)
 async def test_a_sequence_halts_at_its_dead_letter_until_that_is_redriven_or_purged(queue: Queue) -> None:
     for step in ("order", "pay", "ship"):
         await queue.submit(step, sequence="ada")
@@ -90,7 +84,6 @@ async def test_a_sequence_halts_at_its_dead_letter_until_that_is_redriven_or_pur
     assert await queue.halted_sequences() == 0
 
 
-@pytest.mark.sidecar_newer_than(12)
 async def test_a_schedule_that_forbids_overlap_skips_due_times_while_its_task_runs(queue: Queue) -> None:
     interval_ms = 100
     await queue.set_schedule("tick", 0, interval_ms=interval_ms, forbid_overlap=True)

@@ -14,8 +14,6 @@ from protocol import Like, Stream, fails, until
 from sdk import Client, Group, ShardCallback
 from world import World
 
-pytestmark = pytest.mark.sidecar_newer_than(7)
-
 HOUR_MS = 3_600_000
 SHARDS_MAX = 4_096
 EARLIER_RUN_WAIT_MIN = 4.9

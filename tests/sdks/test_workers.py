@@ -75,7 +75,6 @@ async def test_a_task_that_cannot_succeed_is_a_dead_letter_at_once(queue: Queue,
     assert await queue.dead_letters() == [Like(attempts=1)] * 3
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_a_dead_letter_has_the_last_error(queue: Queue, group: Group) -> None:
     submitted, worker = await queue.submit(max_attempts=2), group.work()
     await (await worker.next()).fails("no route")
@@ -96,7 +95,6 @@ async def test_a_policy_gives_the_pauses_and_the_attempts(queue: Queue, group: G
         await submitted.end()
 
 
-@pytest.mark.sidecar_newer_than(7)
 async def test_a_policy_counts_the_used_attempts_also_after_a_redrive(queue: Queue, group: Group) -> None:
     await queue.submit(max_attempts=100)
     worker = group.work(retry=Policy(first_pause_ms=1, attempts=2))

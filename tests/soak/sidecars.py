@@ -16,7 +16,7 @@ from processes import Daemon
 
 from authority import Authority
 from journal import Journal
-from programs import RELEASED, Command
+from programs import PRESENT, RELEASED, Command
 
 MEMBERS = ["member-1", "member-2", "member-3"]
 TENANTS = ["shop", "billing"]
@@ -57,9 +57,10 @@ def http(port: int, path: str, method: str = "GET", timeout: float = 5) -> str |
 
 
 class Sidecar:
+    program: str
+
     def __init__(self, site: Site, name: str, roles: list[str], settings: dict[str, Any], wrapper: Command) -> None:
         self.name = self.member_name = name
-        self.program = RELEASED
         self.api_port, self.health_port = site.port(), site.port()
         self.endpoint = f"http://{HOST}:{self.api_port}"
         self.data = site.home / name
@@ -127,12 +128,17 @@ class Sidecar:
 
 
 class ClientSidecar(Sidecar):
+    program = PRESENT
+    """The applications' SDKs refuse a released sidecar."""
+
     def __init__(self, site: Site, name: str, tenant: str) -> None:
         roles = ["client", f"{tenant}.namespace", "default.service-account"]
         super().__init__(site, name, roles, {"profiles": ["client"]}, [])
 
 
 class Member(Sidecar):
+    program = RELEASED
+
     def __init__(self, site: Site, name: str) -> None:
         self.peer_port = site.port()
         route = f"{site.relay_ports[name]}:{self.peer_port}"
