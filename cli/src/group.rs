@@ -12,9 +12,6 @@ use crate::{exit, parse, value};
 
 pub(crate) mod json;
 
-/// Why each suspended member is no candidate.
-type Suspensions = BTreeMap<MemberId, String>;
-
 /// Shows a group's members, leader and term and why its last terms ended, or changes its leader.
 ///
 /// With --create, --step-down, --promote or --evict, it makes the change and then shows the group. `coterie groups`
@@ -78,7 +75,7 @@ pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<
         client.status().await?;
         let missing = format!("{} has fewer than {members} members", group.name());
         let info = exit::within(args.timeout, &missing, group.barrier(members).wait()).await??;
-        return Ok(format.result(render(&info, &Suspensions::new()), &json::group(&info))?);
+        return Ok(format.result(render(&info), &json::group(&info))?);
     }
     let info = match &args.change {
         Change { delete: true, .. } => {
@@ -89,18 +86,15 @@ pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<
         Change { step_down: true, .. } => group.step_down(None, &args.reason).await?,
         Change { promote: Some(member), .. } => group.promote(find_member(&group, member).await?, &args.reason).await?,
         Change { evict: Some(member), .. } => group.evict(find_member(&group, member).await?, &args.reason).await?,
-        _ if args.stale => {
-            let (info, suspensions) = group.get_with_suspensions(Consistency::Stale).await?;
-            return Ok(format.result(render(&info, &suspensions), &json::with_suspensions(&info, &suspensions))?);
-        }
+        _ if args.stale => group.get(Consistency::Stale).await?,
         _ => return show(&group, format).await,
     };
-    Ok(format.result(render(&info, &Suspensions::new()), &json::group(&info))?)
+    Ok(format.result(render(&info), &json::group(&info))?)
 }
 
 /// Prints the group with its recent terms.
 async fn show(group: &Group, format: Format) -> anyhow::Result<()> {
-    let (info, suspensions) = match group.get_with_suspensions(Consistency::Linearizable).await {
+    let info = match group.get(Consistency::Linearizable).await {
         Err(error) if error.code() == "group_unknown" && matches!(group.name(), "list" | "ls") => {
             anyhow::bail!("{error}; `coterie groups` lists all groups")
         }
@@ -112,9 +106,9 @@ async fn show(group: &Group, format: Format) -> anyhow::Result<()> {
         terms => terms?,
     };
 
-    let mut json = json::with_suspensions(&info, &suspensions);
+    let mut json = json::group(&info);
     json["terms"] = terms.iter().map(json::term).collect();
-    Ok(format.result(render(&info, &suspensions) + &render_ended_terms(&terms), &json)?)
+    Ok(format.result(render(&info) + &render_ended_terms(&terms), &json)?)
 }
 
 /// Formats the terms that have ended as a further table, if there are any.
@@ -162,16 +156,16 @@ async fn watch(group: &Group, format: Format) -> anyhow::Result<()> {
 }
 
 /// Formats the group as a headline and a table.
-fn render(info: &GroupInfo, suspensions: &Suspensions) -> String {
+fn render(info: &GroupInfo) -> String {
     if info.members.is_empty() {
         return headline(info);
     }
     let mut table = table(&["ID", "LEADER", "SIDECAR", "PRESENCE", "ZONE", "METADATA", "SUSPENSION"]);
-    if suspensions.is_empty() {
+    if info.members.iter().all(|member| member.suspension.is_none()) {
         table.hide_column("SUSPENSION");
     }
     for member in &info.members {
-        let suspension = suspensions.get(&member.id);
+        let suspension = member.suspension.as_deref();
         let leads = match info.leader == Some(member.id) {
             true => "*",
             false if member.candidate => "",
@@ -185,7 +179,7 @@ fn render(info: &GroupInfo, suspensions: &Suspensions) -> String {
             json::presence(member).to_owned(),
             or_dash(&member.zone).to_owned(),
             or_dash(&pairs(&member.metadata)).to_owned(),
-            suspension.map_or("-", String::as_str).to_owned(),
+            suspension.unwrap_or("-").to_owned(),
         ]);
     }
     format!("{}\n{}", headline(info), table.trim_fmt().trim_end())

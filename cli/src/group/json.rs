@@ -7,7 +7,6 @@ use coterie_client::{
 };
 use serde_json::{Value, json};
 
-use super::Suspensions;
 use crate::value::unix_ms;
 
 pub(crate) fn group(info: &GroupInfo) -> Value {
@@ -30,14 +29,6 @@ pub(crate) fn group(info: &GroupInfo) -> Value {
     })
 }
 
-pub(super) fn with_suspensions(info: &GroupInfo, suspensions: &Suspensions) -> Value {
-    let mut json = group(info);
-    for (index, member) in info.members.iter().enumerate() {
-        json["members"][index]["suspension"] = suspensions.get(&member.id).map_or("", String::as_str).into();
-    }
-    json
-}
-
 pub(super) fn term(record: &TermRecord) -> Value {
     json!({
         "term": record.term.to_string(), "leader": record.leader.to_string(), "sidecar": record.sidecar,
@@ -52,7 +43,7 @@ fn member(member: &MemberInfo) -> Value {
         "id": member.id.to_string(), "metadata": member.metadata, "zone": member.zone,
         "presence": presence(member), "sidecar": member.sidecar, "candidate": member.candidate,
         "joined_revision": member.joined_revision.to_string(), "joined_ms": joined.as_millis().to_string(),
-        "suspension": "",
+        "suspension": member.suspension.as_deref().unwrap_or_default(),
     })
 }
 

@@ -157,7 +157,7 @@ impl<'a> Sidecars<'a> {
     pub(super) fn client(&self, pod: &Value, forward: &PortForward<2>) -> Result<Client> {
         let endpoint = format!("http://{}", forward.addresses[0]);
         match token_secret(pod).and_then(|secret| self.tokens.get(secret)) {
-            Some(Ok(token)) => Ok(Client::connect_with_token(&endpoint, ClientOptions::default(), token)?),
+            Some(Ok(token)) => Ok(Client::connect_with(&endpoint, ClientOptions::default().token(token))?),
             Some(Err(cause)) => bail!("set {TOKEN_VARIABLE}, because the API token cannot be read: {cause}"),
             None => Ok(Client::connect(&endpoint)?),
         }

@@ -17,7 +17,7 @@ pub(super) async fn check(endpoint: &str, health_port: u16, groups: &BTreeSet<St
     if code != 200 {
         return Err(format!("/readyz returns {code}"));
     }
-    let options = ClientOptions { timeout: Duration::from_secs(2), ..ClientOptions::default() };
+    let options = ClientOptions::default().timeout(Duration::from_secs(2));
     let client = Client::connect_with(endpoint, options).map_err(|error| error.to_string())?;
     let status = client.status().await.map_err(|error| error.to_string())?;
     unready_reason(&status, groups).map_or(Ok(()), Err)

@@ -1,6 +1,6 @@
 //! `coterie queue waiting`, `cancel`, `dead`, `redrive` and `purge`.
 
-use coterie_client::{DeadLetterDetails, Queue};
+use coterie_client::Queue;
 use serde_json::{Value, json};
 
 use super::QueueName;
@@ -58,10 +58,9 @@ fn render(mut table: Table, items: &[Value]) -> String {
 pub(super) async fn dead(queue: Queue, format: Format) -> anyhow::Result<()> {
     let mut table = table(&["TASK", "ATTEMPTS", "REASON", "SEQUENCE", "VALUE"]);
     let (mut letters, mut items) = (queue.dead_letters(), Vec::new());
-    while let Some(details) = letters.next_with_details().await.transpose()? {
-        let DeadLetterDetails { letter, sequence, halts_sequence, .. } = details;
+    while let Some(letter) = letters.next().await.transpose()? {
         let (id, member) = (letter.id.to_string(), letter.member.unwrap_or_default().to_string());
-        let sequence = sequence.unwrap_or_default();
+        let (sequence, halts_sequence) = (letter.sequence.unwrap_or_default(), letter.halts_sequence);
         let item = json!({
             "task": id, "attempts": letter.attempts, "reason": letter.reason, "member": member, "sequence": sequence,
             "halts_sequence": halts_sequence,

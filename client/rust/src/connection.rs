@@ -17,7 +17,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Endpoint;
 use uuid::Uuid;
 
-use crate::auth::{AuthChannel, BearerToken};
+use crate::auth::{ApiToken, AuthChannel, BearerToken};
 use crate::client_id_slots::ClientIdSlots;
 use crate::clock::sidecar_timeout_ms;
 use crate::entry_owner::EntryOwner;
@@ -48,17 +48,39 @@ const TOKEN_VARIABLE: &str = "COTERIE_TOKEN";
 
 /// The settings of one client. They are local and never replicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClientOptions {
     /// The client ID, which the cluster uses to deduplicate writes. Default: a new ID. To retry a write after a restart
     /// of your process, reuse both this ID and the write's [`RequestId`].
     pub id: Uuid,
     /// The timeout of each call, at most 60 s. Default: 5 s.
     pub timeout: Duration,
+    token: Option<ApiToken>,
 }
 
 impl Default for ClientOptions {
     fn default() -> Self {
-        Self { id: Uuid::now_v7(), timeout: Duration::from_secs(5) }
+        Self { id: Uuid::now_v7(), timeout: Duration::from_secs(5), token: None }
+    }
+}
+
+impl ClientOptions {
+    /// Sets the client ID.
+    #[must_use]
+    pub fn id(self, id: Uuid) -> Self {
+        Self { id, ..self }
+    }
+
+    /// Sets the timeout of each call.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Sets the API token, in place of `COTERIE_TOKEN`. An empty token is not sent.
+    #[must_use]
+    pub fn token(self, token: impl Into<String>) -> Self {
+        Self { token: Some(ApiToken(token.into())), ..self }
     }
 }
 
@@ -105,12 +127,6 @@ impl Client {
 
     /// Creates a client like [`Client::connect`], with the given options.
     pub fn connect_with(endpoint: &str, options: ClientOptions) -> Result<Self, Error> {
-        Self::connect_with_token(endpoint, options, &std::env::var(TOKEN_VARIABLE).unwrap_or_default())
-    }
-
-    /// Creates a client like [`Client::connect_with`] that sends this API token instead of `COTERIE_TOKEN`. An empty
-    /// token is not sent.
-    pub fn connect_with_token(endpoint: &str, options: ClientOptions, token: &str) -> Result<Self, Error> {
         let invalid = |reason: String| Error::Endpoint { endpoint: endpoint.to_owned(), reason };
         let settings = |uri: &str| -> Result<Endpoint, Error> {
             Ok(Endpoint::from_shared(uri.to_owned())
@@ -136,6 +152,8 @@ impl Client {
         } else {
             return Err(invalid("it must start with http:// or unix:".to_owned()));
         };
+        let from_env = || std::env::var(TOKEN_VARIABLE).unwrap_or_default();
+        let token = options.token.clone().map_or_else(from_env, |token| token.0);
         let token = Some(token.trim()).filter(|token| !token.is_empty());
         let token = token.map(|token| AsciiMetadataValue::try_from(format!("Bearer {token}").into_bytes())).transpose();
         let token = token.map_err(|_| {
@@ -316,7 +334,7 @@ mod tests {
 
     #[tokio::test]
     async fn debug_output_does_not_show_the_token() {
-        let client = Client::connect_with_token(DEFAULT_ENDPOINT, ClientOptions::default(), "secret").expect("valid");
+        let client = Client::connect_with(DEFAULT_ENDPOINT, ClientOptions::default().token("secret")).expect("valid");
         assert!(!format!("{:?}", client.lock("nightly")).contains("secret"));
     }
 }

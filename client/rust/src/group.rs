@@ -1,6 +1,5 @@
 //! The handle to a group, and its unary calls. Other modules add joining, watching, queues and messages to [`Group`].
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coterie_proto::v1;
@@ -93,23 +92,11 @@ impl Group {
 
     /// Reads the group's members, leader and term.
     pub async fn get(&self, consistency: Consistency) -> Result<GroupInfo, Error> {
-        Ok(self.get_with_suspensions(consistency).await?.0)
-    }
-
-    /// Reads the group like [`Group::get`], and why each of its suspended members is no candidate.
-    pub async fn get_with_suspensions(
-        &self,
-        consistency: Consistency,
-    ) -> Result<(GroupInfo, BTreeMap<MemberId, String>), Error> {
         let (group, partition_group) = self.address();
         let consistency = v1::Consistency::from(consistency).into();
         let message = v1::GetGroupRequest { group, partition_group, consistency };
         let get = |request| async move { self.client().groups_api().get(request).await };
-        let group = self.client().read(get, message).await?;
-
-        let suspended = group.members.iter().filter(|member| !member.suspension.is_empty());
-        let suspensions = suspended.map(|member| (MemberId(member.id), member.suspension.clone())).collect();
-        Ok((group.into(), suspensions))
+        Ok(self.client().read(get, message).await?.into())
     }
 
     /// Reads the members, in join order. The read is linearizable.

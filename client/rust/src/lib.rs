@@ -83,7 +83,7 @@ pub use member::Member;
 pub use member::leadership::Leadership;
 pub use member::options::{JoinOptions, JoinPresence};
 pub use message::{Message, Messages, Receiver};
-pub use queue::dead::{DeadLetter, DeadLetterDetails, DeadLetters, QueueConfig};
+pub use queue::dead::{DeadLetter, DeadLetters, QueueConfig};
 pub use queue::schedule::{Missed, Schedule, ScheduleOptions};
 pub use queue::typed::TypedQueue;
 pub use queue::waiting::{WaitingTask, WaitingTasks};

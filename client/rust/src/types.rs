@@ -160,6 +160,7 @@ pub struct GroupConfig {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct MemberInfo {
     /// The member's ID.
     pub id: MemberId,
@@ -178,6 +179,8 @@ pub struct MemberInfo {
     pub joined: SystemTime,
     /// Whether the member can be elected.
     pub candidate: bool,
+    /// In the result of [`crate::Group::get`], why the member is suspended, and so no candidate. Otherwise `None`.
+    pub suspension: Option<String>,
 }
 
 /// The state of a group at one revision.
@@ -340,7 +343,7 @@ impl From<v1::Member> for MemberInfo {
             v1::Presence::Probe => Some(Presence::Probe),
             v1::Presence::Unspecified => None,
         };
-        let v1::Member { id, metadata, zone, sidecar, joined_revision, joined_ms, candidate, .. } = member;
+        let v1::Member { id, metadata, zone, sidecar, joined_revision, joined_ms, candidate, suspension, .. } = member;
         Self {
             id: MemberId(id),
             metadata: metadata.into_iter().collect(),
@@ -350,6 +353,7 @@ impl From<v1::Member> for MemberInfo {
             joined_revision,
             joined: SystemTime::UNIX_EPOCH + Duration::from_millis(joined_ms),
             candidate,
+            suspension: Some(suspension).filter(|cause| !cause.is_empty()),
         }
     }
 }

@@ -176,7 +176,8 @@ fn a_request_without_the_token_is_rejected_over_each_protocol_with_a_hint() {
         ] {
             assert_eq!(code, "forbidden");
         }
-        let client = coterie_client::Client::connect_with_token(&up.endpoint, Default::default(), "wrong");
+        let options = coterie_client::ClientOptions::default().token("wrong");
+        let client = coterie_client::Client::connect_with(&up.endpoint, options);
         let map = client.expect("connect").map("m");
         assert_eq!(map.put("k", "").await.expect_err("a write").code(), "forbidden");
         assert_eq!(map.latch("k", 1).wait().await.expect_err("a wait").code(), "forbidden");

@@ -14,6 +14,7 @@ use crate::types::MemberId;
 /// A task that failed, or ran out of attempts or retention time. It stays until you call [`Queue::redrive`] or
 /// [`Queue::purge`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct DeadLetter {
     /// The task's ID within its queue.
     pub id: u64,
@@ -25,25 +26,18 @@ pub struct DeadLetter {
     pub reason: String,
     /// The member that the task was for; `None`: any consumer.
     pub member: Option<MemberId>,
-}
-
-impl From<v1::DeadLetter> for DeadLetter {
-    fn from(letter: v1::DeadLetter) -> Self {
-        let v1::DeadLetter { task, value, attempts, reason, member, sequence: _, halts_sequence: _ } = letter;
-        Self { id: task, value, attempts, reason, member: MemberId::from_wire(member) }
-    }
-}
-
-/// A dead letter with its place in a sequence, from [`DeadLetters::next_with_details`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct DeadLetterDetails {
-    /// The dead letter.
-    pub letter: DeadLetter,
     /// The name of its sequence, if it has one.
     pub sequence: Option<String>,
     /// Whether the later tasks of its sequence wait for it.
     pub halts_sequence: bool,
+}
+
+impl From<v1::DeadLetter> for DeadLetter {
+    fn from(letter: v1::DeadLetter) -> Self {
+        let v1::DeadLetter { task, value, attempts, reason, member, sequence, halts_sequence } = letter;
+        let sequence = Some(sequence).filter(|name| !name.is_empty());
+        Self { id: task, value, attempts, reason, member: MemberId::from_wire(member), sequence, halts_sequence }
+    }
 }
 
 /// The settings that [`Queue::configure`] changes. The default changes none.
@@ -137,20 +131,7 @@ pub struct DeadLetters {
 impl DeadLetters {
     /// Returns the next dead letter, or `None` after the last. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<DeadLetter, Error>> {
-        Some(self.next_with_sequence().await?.map(|(letter, _)| letter))
-    }
-
-    /// Returns the next dead letter like [`DeadLetters::next`], with the name of its sequence if it has one.
-    pub async fn next_with_sequence(&mut self) -> Option<Result<(DeadLetter, Option<String>), Error>> {
-        Some(self.next_with_details().await?.map(|details| (details.letter, details.sequence)))
-    }
-
-    /// Returns the next dead letter like [`DeadLetters::next_with_sequence`], and whether it halts that sequence.
-    pub async fn next_with_details(&mut self) -> Option<Result<DeadLetterDetails, Error>> {
         let letter = self.listing.next(|after| self.queue.dead_page(after), |letter| letter.task).await?;
-        Some(letter.map(|letter| {
-            let sequence = Some(letter.sequence.clone()).filter(|name| !name.is_empty());
-            DeadLetterDetails { sequence, halts_sequence: letter.halts_sequence, letter: letter.into() }
-        }))
+        Some(letter.map(Into::into))
     }
 }

@@ -30,7 +30,7 @@ fn a_waiter_has_left_the_queue_when_its_wait_ends() {
     run(async {
         let (cluster, pod) = start_with_pod().await;
         let lock_at = |index| {
-            let options = ClientOptions { timeout: WAIT_TIMEOUT, ..ClientOptions::default() };
+            let options = ClientOptions::default().timeout(WAIT_TIMEOUT);
             Client::connect_with(&cluster.endpoint(index), options).expect("an endpoint").lock("ledger")
         };
         let (holder, waiter) = (lock_at(0), lock_at(pod));

@@ -67,7 +67,7 @@ fn names_need_the_api_token_of_a_member_that_has_one() {
         // The harness has no token with which it could ask whether the members are ready.
         (0..3).try_for_each(|index| cluster.spawn(index)).expect("start");
         let client =
-            Client::connect_with_token(&cluster.endpoint(0), ClientOptions::default(), TOKEN).expect("an endpoint");
+            Client::connect_with(&cluster.endpoint(0), ClientOptions::default().token(TOKEN)).expect("an endpoint");
         let join = || async { client.group(GROUP).join(Default::default()).await.map_err(|it| it.to_string()) };
         let _member = eventually("the cluster serves", join).await;
         assert_names_need_the_token(&cluster).await;

@@ -35,7 +35,7 @@ impl Rng {
 /// Returns a handle of the group for each sidecar. They share one client ID, so a retry through another sidecar is the
 /// same request (D11).
 fn groups(cluster: &LocalCluster) -> [Group; 3] {
-    let options = ClientOptions { timeout: Duration::from_secs(10), ..ClientOptions::default() };
+    let options = ClientOptions::default().timeout(Duration::from_secs(10));
     let client = |index| Client::connect_with(&cluster.endpoint(index), options.clone()).expect("a valid endpoint");
     [0, 1, 2].map(|index| client(index).group(GROUP))
 }

@@ -65,7 +65,7 @@ fn the_api_listens_beyond_loopback_only_with_a_token() {
         let (_child, port) = start(dev(&["--address", "0.0.0.0"]).env("COTERIE_TOKEN", "secret")).await;
         let endpoint = format!("http://127.0.0.1:{port}");
         assert_eq!(connect(port).map("m").put("k", "v").await.expect_err("it has no token").code(), "forbidden");
-        let client = Client::connect_with_token(&endpoint, ClientOptions::default(), "secret").expect("connect");
+        let client = Client::connect_with(&endpoint, ClientOptions::default().token("secret")).expect("connect");
         client.map("m").put("k", "v").await.expect("put");
 
         // Another container calls it by the name of its service.

@@ -11,7 +11,7 @@ pub(crate) async fn client(index: usize) -> Client {
 
 /// Connects with a timeout that outlasts the restart of a member.
 pub(crate) fn connect_patiently(endpoint: &str) -> Client {
-    let options = ClientOptions { timeout: WAIT_TIMEOUT, ..ClientOptions::default() };
+    let options = ClientOptions::default().timeout(WAIT_TIMEOUT);
     Client::connect_with(endpoint, options).expect("a valid endpoint")
 }
 

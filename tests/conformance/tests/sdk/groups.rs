@@ -121,7 +121,7 @@ fn s14_s15_s17_the_member_list_of_a_view_updates_automatically() {
 #[test]
 fn s20_d21_options_belong_to_a_client_and_configuration_to_the_group() {
     run(async {
-        let options = ClientOptions { timeout: Duration::from_millis(2_500), ..ClientOptions::default() };
+        let options = ClientOptions::default().timeout(Duration::from_millis(2_500));
         let client_a = Client::connect_with(&shared_sidecars().await[0].endpoint(), options.clone()).expect("connect");
         assert_eq!(client_a.options(), &options);
         let group = client_a.group(unique_name("sdk-s20"));

@@ -113,8 +113,9 @@ fn a_member_is_suspended_until_the_last_guard_of_its_cancelled_run_is_dropped() 
 
             group.step_down(None, "").await.expect("step down");
             becomes("the member is suspended", (None, true), || async {
-                let (info, suspensions) = group.get_with_suspensions(Consistency::Linearizable).await?;
-                Ok((info.leader, suspensions.contains_key(&member.id()) && member.suspension().is_some()))
+                let info = group.get(Consistency::Linearizable).await?;
+                let is_suspended = info.member(member.id()).is_some_and(|found| found.suspension.is_some());
+                Ok((info.leader, is_suspended && member.suspension().is_some()))
             })
             .await;
             assert!(hung.run.is_cancelled() && runs.is_empty());

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use coterie_client::{CompleteWhen, DeadLetter, Error, Group, JoinOptions, Member, MemberEnd, SubmitOptions, To};
+use coterie_client::{CompleteWhen, Error, Group, JoinOptions, Member, MemberEnd, SubmitOptions, To};
 use coterie_conformance::{eventually, run, unique_name};
 use futures_util::{StreamExt as _, stream};
 
@@ -143,8 +143,8 @@ fn a_dead_letter_is_no_waiting_task_and_a_missing_id_does_not_select_it() {
             assert_eq!(queue.redrive(missing).await.expect_err("it does not mean all").code(), "invalid_argument");
         }
         let letter = queue.dead_letters().next().await.expect("a dead letter").expect("list");
-        let (value, reason) = ("letter".into(), "no such address".to_owned());
-        assert_eq!(letter, DeadLetter { id, value, attempts: 1, reason, member: None });
+        assert_eq!((letter.id, letter.attempts, letter.reason.as_str()), (id, 1, "no such address"));
+        assert_eq!((letter.value, letter.member, letter.sequence), ("letter".into(), None, None));
     });
 }
 

@@ -71,7 +71,7 @@ async fn run(call: &Arc<Call>) -> Outcome {
     let listed = ListOptions { prefix: request.prefix.clone(), ..ListOptions::default() };
     Ok(match request.call.as_str() {
         "client.connect" => {
-            let options = ClientOptions { timeout: Duration::from_millis(request.timeout_ms), ..Default::default() };
+            let options = ClientOptions::default().timeout(Duration::from_millis(request.timeout_ms));
             json!(call.keep(Client::connect_with(&request.endpoint, options)?))
         }
         "client.close" => {

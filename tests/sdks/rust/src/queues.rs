@@ -68,11 +68,11 @@ async fn run_on(queue: Queue, call: &Call) -> Outcome {
         }
         "queue.dead_letters" => {
             let (mut letters, mut listed) = (queue.dead_letters(), Vec::new());
-            while let Some((dead, sequence)) = letters.next_with_sequence().await.transpose()? {
+            while let Some(dead) = letters.next().await.transpose()? {
                 let value = text(dead.value);
                 listed.push(json!({
                     "id": dead.id, "value": value, "attempts": dead.attempts, "reason": dead.reason,
-                    "sequence": sequence.unwrap_or_default(),
+                    "sequence": dead.sequence.unwrap_or_default(),
                 }));
             }
             listed.into()
