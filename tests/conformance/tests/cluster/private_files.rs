@@ -6,7 +6,7 @@ use std::process::Command;
 
 use coterie_cli::local::{HomeDir, LocalCluster, Plan, READY_TIMEOUT};
 use coterie_client::Client;
-use coterie_conformance::run;
+use coterie_conformance::{eventually, run};
 
 /// Lists what the group or other users may access, except sockets.
 const OPEN_FILES: &str = "find . -mindepth 1 ! -type s -perm /077";
@@ -68,7 +68,6 @@ fn the_token_of_a_local_cluster_admits_another_user() {
         let mut cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
         cluster.set_variable("COTERIE_TOKEN", "secret");
         cluster.spawn(0).expect("start");
-        cluster.wait_ready(READY_TIMEOUT).await.expect("it becomes ready");
 
         let status_with = |token: &str| {
             let mut curl = Command::new("curl");
@@ -79,7 +78,10 @@ fn the_token_of_a_local_cluster_admits_another_user() {
             }
             curl.output().expect("run curl").stdout
         };
-        assert_eq!(status_with("secret"), b"200");
+        // The harness has no token with which it could ask whether the member is ready.
+        let admitted =
+            || async { Some(status_with("secret")).filter(|code| code == b"200").ok_or("no 200".to_owned()) };
+        eventually("the token is accepted", admitted).await;
         assert_eq!(status_with("guess"), b"403");
     });
 }
