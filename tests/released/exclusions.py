@@ -1,24 +1,46 @@
-"""What the released commit has and the tests leave out. Its file in `excluded` gives the reasons.
+"""What the previous release has and the tests leave out, each with the reason.
 
 A corrected wrong result and a reworded message are no breaks.
 """
 
 from collections.abc import Iterable, Mapping
-from importlib import import_module
 
-from support import COMMIT
+ABOUT_THE_TREE = "It checks the released tree, and calls no sidecar."
 
-TABLES = vars(import_module(f"excluded.commit_{COMMIT}"))
+GO_TESTS = {"TestTheWireCodeMatchesTheProto": ABOUT_THE_TREE}
 
-GO_TESTS: dict[str, str] = TABLES.get("GO_TESTS", {})
-PYTHON_TESTS: dict[str, str] = TABLES.get("PYTHON_TESTS", {})
-PYTHON_TESTS_WITH_THE_PRESENT_SDK: dict[str, str] = TABLES.get("PYTHON_TESTS_WITH_THE_PRESENT_SDK", {})
-HTTP_CALLS: dict[str, str] = TABLES.get("HTTP_CALLS", {})
-OPENAPI: dict[str, str] = TABLES.get("OPENAPI", {})
-FLAGS: dict[str, dict[str, str]] = TABLES.get("FLAGS", {})
+LARGE_TOKENS = {
+    "test_testing.py::test_a_taken_lock_is_lost_and_returns_with_a_higher_token": "It demands tokens above 2^53.",
+}
 
-# Every release up to 77f2ad53 stores a default for this field.
-MIN_IN_SYNC = {
+PYTHON_TESTS = {
+    **LARGE_TOKENS,
+    "test_queues.py::test_dead_letters_are_listed_redriven_and_purged": (
+        "It purges all dead letters with a call that names no task, which a bug can send too."
+    ),
+    "test_package.py::test_the_wire_code_matches_the_proto": ABOUT_THE_TREE,
+    "test_package.py::test_the_code_passes_mypy": ABOUT_THE_TREE,
+    "test_package.py::test_the_code_passes_ruff": ABOUT_THE_TREE,
+}
+
+PYTHON_TESTS_WITH_THE_PRESENT_SDK = {
+    **LARGE_TOKENS,
+    "test_package.py": "It imports a private module. Its README examples run in a test of their own.",
+}
+
+HTTP_CALLS = {
+    "/dead/purge": "It names no task. Purging all dead letters needs `all`.",
+    **dict.fromkeys(["$CLIENT", "@order.json"], "It needs an earlier command of its page."),
+    '"wait_ms": 60000': "It waits for a release with a token that only the page's own run has.",
+}
+
+FLAGS = {
+    "coterie report": {"--file lacks [default: coterie-report-CLUSTER-TIME.tar.gz]": "The help says it in a sentence."},
+}
+
+OPENAPI: dict[str, str] = {}
+
+CRDS = {
     "PartitionGroup.spec.primaryBackup.minInSync: default changed": (
         "A new group with three replicas needs two copies of a write. An existing group keeps its number."
     ),
@@ -43,7 +65,6 @@ NEW_RULES = (
 """How the rules start that are new for every release with their field."""
 UNKNOWN_FIELDS_RULE = ": new rule size(dyn(self)) == "
 """It refuses only unknown fields, which were dropped."""
-CRDS: dict[str, str] = {**TABLES.get("CRDS", {}), **MIN_IN_SYNC}
 
 
 def assert_only_excluded(found: Iterable[str], excluded: Mapping[str, str]) -> None:

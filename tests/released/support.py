@@ -12,8 +12,6 @@ CACHE = PRESENT / "target/test-released"
 RELEASED = CACHE / "tree"
 """The released commit, as run.sh extracts it."""
 COMMIT = os.environ["COTERIE_RELEASED"]
-IS_FIRST_RELEASE = COMMIT == "c794394"
-"""The first release has its files in other places than later ones, and no generated reference pages."""
 PROGRAMS = Path(os.environ["COTERIE_BIN"])
 
 
@@ -35,9 +33,9 @@ def run(*command: str | Path, cwd: Path = PRESENT, env: Mapping[str, str] = {}, 
     return done.stdout
 
 
-def build_example(name: str, *, as_test: bool = False, env: Mapping[str, str] = {}) -> Path:
+def build_example(name: str, *, env: Mapping[str, str] = {}) -> Path:
     """Builds an example of the Cargo package in rust/, and returns its program."""
-    cargo = [os.environ.get("CARGO", "cargo"), *(["test", "--no-run"] if as_test else ["build"])]
+    cargo = [os.environ.get("CARGO", "cargo"), "build"]
     # Without `--workspace`, the dependencies would have other features and be compiled again.
     selection = ["--workspace", "--features=coterie-released/examples", f"--example={name}"]
     output = run(*cargo, *selection, "--message-format=json-render-diagnostics", env=env)

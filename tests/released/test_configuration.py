@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 import yaml
 
-from support import IS_FIRST_RELEASE, PROGRAMS, RELEASED, code_blocks, run, table_rows
+from support import PROGRAMS, RELEASED, code_blocks, run, table_rows
 
-PAGE = RELEASED / ("docs/configuration.md" if IS_FIRST_RELEASE else "docs/reference/configuration.md")
-TESTS = (RELEASED / "tests/conformance/tests" / ("config.rs" if IS_FIRST_RELEASE else "cluster/config.rs")).read_text()
+PAGE = RELEASED / "docs/reference/configuration.md"
+TESTS = (RELEASED / "tests/conformance/tests/cluster/config.rs").read_text()
 PARTS = dict(re.findall(r'const (\w+): &str = "\\\n(.*?)";', TESTS, re.DOTALL))
 MEMBERS, MANAGEMENT, RAFT_DATA = PARTS["MEMBERS"], PARTS["MANAGEMENT"], PARTS["RAFT_DATA"]
 

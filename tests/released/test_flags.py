@@ -10,34 +10,15 @@ from collections.abc import Iterator
 import pytest
 
 import exclusions
-from support import IS_FIRST_RELEASE, PROGRAMS, RELEASED, run
+from support import PROGRAMS, RELEASED, run
 
-FIRST_DECLARATIONS = {
-    "coterie-sidecar run": ("sidecar/src/main.rs", "Source", "Run"),
-    "coterie-sidecar check": ("sidecar/src/main.rs", "Source"),
-    "coterie-sidecar drain": ("sidecar/src/main.rs", "Sub"),
-    "coterie-operator run": ("operator/src/run.rs", "Options"),
-    "coterie-operator crds": ("operator/src/main.rs", "Command"),
-    "coterie": ("cli/src/main.rs", "Cli"),
-    "coterie up": ("cli/src/up.rs", "Args"),
-    "coterie group": ("cli/src/group.rs", "Args", "Change"),
-    "coterie lead": ("cli/src/lead.rs", "Args"),
-    "coterie status": ("cli/src/status.rs", "Args"),
-    "coterie members": ("cli/src/status.rs", "Args"),
-    "coterie partitions": ("cli/src/status.rs", "Args"),
-    "coterie drain": ("cli/src/admin.rs", "Drain", "Access"),
-    "coterie transfer": ("cli/src/admin.rs", "Transfer", "Access"),
-    "coterie voters": ("cli/src/admin.rs", "Voters", "Access"),
-    "coterie delete-partition-group": ("cli/src/admin.rs", "DeletePartitionGroup", "Access"),
-}
-LATER_DECLARATIONS = {
+DECLARATIONS = {
     "coterie-sidecar run": ("sidecar/src/main.rs", "ConfigSource", "Run"),
     "coterie-sidecar check": ("sidecar/src/main.rs", "ConfigSource"),
     "coterie-sidecar drain": ("sidecar/src/main.rs", "Action"),
     "coterie-operator run": ("operator/src/options.rs", "Options"),
     "coterie-operator crds": ("operator/src/main.rs", "Command"),
 }
-DECLARATIONS = FIRST_DECLARATIONS if IS_FIRST_RELEASE else LATER_DECLARATIONS
 """For each command, the released file and the types in it that declare its flags."""
 
 
@@ -66,10 +47,9 @@ def documented_flags(section: str) -> dict[str, list[str]]:
 
 
 FLAGS = {command: declared_flags(*declaration) for command, declaration in DECLARATIONS.items()}
-if not IS_FIRST_RELEASE:
-    SECTIONS = (RELEASED / "docs/reference/cli.md").read_text().split("\n## ")[1:]
-    FLAGS |= {section.partition("\n")[0]: documented_flags(section) for section in SECTIONS}
-    assert FLAGS["coterie"]
+SECTIONS = (RELEASED / "docs/reference/cli.md").read_text().split("\n## ")[1:]
+FLAGS |= {section.partition("\n")[0]: documented_flags(section) for section in SECTIONS}
+assert FLAGS["coterie"]
 
 
 def differences(command: str) -> Iterator[str]:

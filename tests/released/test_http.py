@@ -13,13 +13,10 @@ import pytest
 
 import exclusions
 import recording
-from support import COMMIT, IS_FIRST_RELEASE, PROGRAMS, RELEASED, code_blocks
+from support import COMMIT, PROGRAMS, RELEASED, code_blocks
 
-if IS_FIRST_RELEASE:
-    BLOCKS = code_blocks(RELEASED / "docs/api.md", "sh")
-else:
-    PAGES = [*sorted(RELEASED.glob("docs/guides/*.md")), RELEASED / "docs/reference/api.md"]
-    BLOCKS = [block.replace("\\\n", "") for page in PAGES for block in code_blocks(page, "console")]
+PAGES = [*sorted(RELEASED.glob("docs/guides/*.md")), RELEASED / "docs/reference/api.md"]
+BLOCKS = [block.replace("\\\n", "") for page in PAGES for block in code_blocks(page, "console")]
 CALLS = re.findall(r"^(?:\$ )?(curl .*)", "".join(BLOCKS), re.MULTILINE)
 MANUAL_ADDRESS = re.compile(r"localhost:73[012]0")
 ABOUT_THE_STATE = r"\w+_unknown|stale_term|revision_mismatch|exists_differently|lock_held|not_receiving|out_of_range"

@@ -1,11 +1,10 @@
 """Queries and alerts that were written for the released metrics find them."""
 
-import re
 from pathlib import Path
 
 import pytest
 
-from support import IS_FIRST_RELEASE, PRESENT, RELEASED, table_rows
+from support import PRESENT, RELEASED, table_rows
 
 
 def documented(tree: Path) -> dict[str, list[str]]:
@@ -14,18 +13,7 @@ def documented(tree: Path) -> dict[str, list[str]]:
     return {row[0]: row[1:3] for row in rows if row[0].startswith("coterie_")}
 
 
-def of_first_release() -> dict[str, list[str]]:
-    source = (RELEASED / "sidecar/src/health.rs").read_text()
-    metrics = {}
-    for name in re.findall(r'"(coterie_\w+)"', source):
-        kind = "counter" if f'"{name}", "counter"' in source else "gauge"
-        # The one metric that the released page omits has no labels.
-        labels = next((row[1] for row in table_rows(RELEASED / "docs/api.md") if row[0] == name), "")
-        metrics[name] = [kind, labels]
-    return metrics
-
-
-METRICS = of_first_release() if IS_FIRST_RELEASE else documented(RELEASED)
+METRICS = documented(RELEASED)
 
 
 @pytest.mark.parametrize("name", METRICS)

@@ -7,17 +7,17 @@ from pathlib import Path
 import pytest
 
 import exclusions
-from support import CACHE, IS_FIRST_RELEASE, PRESENT, RELEASED, code_blocks, run
+from support import CACHE, PRESENT, RELEASED, code_blocks, run
 
 RELEASED_SDK, PRESENT_SDK = RELEASED / "client/python", PRESENT / "client/python"
 README_EXAMPLES = code_blocks(RELEASED_SDK / "README.md", "python")
 
 
-def run_released_tests(sdk: Path, excluded: Iterable[str], *arguments: str) -> None:
+def run_released_tests(sdk: Path, excluded: Iterable[str]) -> None:
     """Runs the released tests, which also run the programs in examples/python, with the SDK in `sdk`."""
-    env = {"PYTHONPATH": f"{sdk / 'src'}:{Path(__file__).parent}"}
+    env = {"PYTHONPATH": str(sdk / "src")}
     assert run(sys.executable, "-c", "import coterie; print(coterie.__file__)", env=env).startswith(str(sdk / "src"))
-    options = list(arguments)
+    options = []
     for entry in excluded:
         file, _, test = entry.partition("::")
         source = (RELEASED_SDK / "tests" / file).read_text()
@@ -28,15 +28,12 @@ def run_released_tests(sdk: Path, excluded: Iterable[str], *arguments: str) -> N
 
 @pytest.mark.long
 def test_the_released_sdk_passes_its_tests_with_the_present_sidecar() -> None:
-    # The installed package names a plugin of pytest that the sources of early releases lack.
-    plugins = [] if (RELEASED_SDK / "src/coterie/_pytest.py").exists() else ["-p", "no:coterie"]
-    run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS, *plugins)
+    run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS)
 
 
 @pytest.mark.long
 def test_the_released_tests_pass_with_the_present_sdk() -> None:
-    plugins = ["-p", "rewordings"] if IS_FIRST_RELEASE else []
-    run_released_tests(PRESENT_SDK, exclusions.PYTHON_TESTS_WITH_THE_PRESENT_SDK, *plugins)
+    run_released_tests(PRESENT_SDK, exclusions.PYTHON_TESTS_WITH_THE_PRESENT_SDK)
 
 
 def test_the_released_programs_type_check_with_the_present_sdk() -> None:

@@ -11,7 +11,7 @@ import yaml
 
 import exclusions
 from schemas import Schema, differences
-from support import IS_FIRST_RELEASE, PRESENT, RELEASED, build_example, code_blocks, run
+from support import PRESENT, RELEASED, build_example, run
 
 
 def definitions(tree: Path) -> dict[str, Schema]:
@@ -27,9 +27,6 @@ def definitions(tree: Path) -> dict[str, Schema]:
 def manifests() -> Iterator[Any]:
     """Yields Coterie's resources in the released examples and manual. A bare `spec` in the manual is a Cluster's."""
     texts = [file.read_text() for file in sorted(RELEASED.glob("examples/manifests/*.yaml"))]
-    # Later manuals show fragments, which are invalid by themselves.
-    if IS_FIRST_RELEASE:
-        texts += code_blocks(RELEASED / "docs/operations.md", "yaml")
     for text in texts:
         for document in yaml.safe_load_all(text):
             resource = {"apiVersion": "coterie.dev/v1alpha1", "kind": "Cluster", "metadata": {"name": "a"}, **document}

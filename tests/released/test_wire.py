@@ -9,7 +9,7 @@ from typing import Any
 
 import exclusions
 from schemas import Direction, Schema, differences
-from support import IS_FIRST_RELEASE, PRESENT, RELEASED, table_rows
+from support import PRESENT, RELEASED, table_rows
 
 BUF_FOUND_CHANGES = 100
 PEER_PROTO = "coterie/peer/v1/peer.proto"
@@ -145,10 +145,6 @@ def test_every_route_keeps_its_parameters_and_fields() -> None:
 
 def error_codes(tree: Path) -> list[list[str]]:
     """Returns each code with its statuses and its advice. The page is generated from the sidecar's table of codes."""
-    if tree == RELEASED and IS_FIRST_RELEASE:
-        section = r"^## `(\w+)`$.*?^\| (\w+ \(\d+\)) \| (\d+) \| (\w+) \|$"
-        sections = re.findall(section, (tree / "docs/errors.md").read_text(), re.DOTALL | re.MULTILINE)
-        return [[f"[{code}](#{code})", *rest] for code, *rest in sections]
     return [row for row in table_rows(tree / "docs/reference/errors.md") if row[0].startswith("[")]
 
 
