@@ -24,11 +24,9 @@ else
 with_sidecar = sidecar=$$(CARGO="$(CARGO)" release/pgo.sh);
 endif
 RUN_BENCH := $(CARGO) run --release --quiet --package coterie-bench
-FIRST_RELEASE := c794394
-# The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=eeb1d3f
-# test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
-RELEASED := c794394 74ec68a eeb1d3f 77f2ad53
-BASELINE := $(lastword $(RELEASED))
+# The previous release, from which a rolling upgrade starts.
+RELEASED := 77f2ad53
+BASELINE := $(RELEASED)
 BASELINE_TREE := target/released/$(BASELINE)/source
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -70,9 +68,7 @@ sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars
 # SHARE=K/N runs every Nth test, scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
-RELEASED_SIDECARS := $(RELEASED:%=target/released/%/coterie-sidecar)
-# The released sidecars with which the present SDKs run their scenarios.
-SDK_RELEASED_SIDECARS := $(filter-out %/$(FIRST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS))
+RELEASED_SIDECAR := target/released/$(RELEASED)/coterie-sidecar
 UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
@@ -256,11 +252,11 @@ test-patroni: needs-cargo needs-python ## Patroni through 30 faults, on Coterie 
 	$(BUILD)
 	tests/patroni/test.sh $(if $(filter yes,$(SHORT)),--short) $(if $(SEED),--seed "$(SEED)")
 
-soak: needs-sdks $(lastword $(RELEASED_SIDECARS)) ## Patroni and workers in all languages through 90 minutes of faults: make soak MINUTES=10 SEED=7
+soak: needs-sdks $(RELEASED_SIDECAR) ## Patroni and workers in all languages through 90 minutes of faults: make soak MINUTES=10 SEED=7
 	tests/soak/test.sh
 	$(if $(SIDECAR),,$(CARGO) build --release --package coterie-sidecar)
 	$(BUILD)
-	tests/soak/python.sh -m soak --build-drivers --released $(lastword $(RELEASED_SIDECARS)) \
+	tests/soak/python.sh -m soak --build-drivers --released $(RELEASED_SIDECAR) \
 		$(if $(MINUTES),--minutes "$(MINUTES)") $(if $(SEED),--seed "$(SEED)") $(if $(SIDECAR),--sidecar "$(SIDECAR)")
 
 test-controller: needs-cargo needs-go ## the linter and the unit tests of the sharded Kubernetes controller
@@ -310,30 +306,25 @@ test-monitoring: needs-cargo ## the chart's alert rules and monitoring values, a
 	$(BUILD)
 	tests/monitoring/autoscaling.sh
 
-test-upgrade: needs-cargo $(RELEASED_SIDECARS) ## upgrade each release under load and go back: processes, the simulator, Kubernetes
+test-upgrade: needs-cargo $(RELEASED_SIDECAR) ## upgrade the previous release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)
-	for sidecar in $(RELEASED_SIDECARS); do $(UPGRADE) --upgrade-from $$sidecar --revisions $(if $(filter yes,$(SHORT)),1,5); done
+	$(UPGRADE) --upgrade-from $(RELEASED_SIDECAR) --revisions $(if $(filter yes,$(SHORT)),1,5)
 ifneq ($(SHORT),yes)
-	for sidecar in $(RELEASED_SIDECARS); do $(UPGRADE) --upgrade-from $$sidecar --revisions 1 --in-memory; done
+	$(UPGRADE) --upgrade-from $(RELEASED_SIDECAR) --revisions 1 --in-memory
 	cd tests/sim && $(CARGO) run --release --quiet -- "$(or $(SEED),1)" --upgrade >/dev/null
 ifneq ($(KUBERNETES),no)
-	@if tests/kube/kube.sh check; then $(E2E) run first_release_upgraded clusters_upgraded_in_turn; \
+	@if tests/kube/kube.sh check; then $(E2E) run previous_release_upgraded clusters_upgraded_in_turn; \
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
 endif
 endif
 
-test-released: needs-cargo needs-go $(SDK_RELEASED_SIDECARS) ## each release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-cargo needs-go ## the previous release's SDKs, programs, configuration files and manifests against this tree
 	$(BUILD)
-ifeq ($(SHORT),yes)
-	for commit in $(RELEASED); do tests/released/run.sh $$commit -m 'not long'; done
-else
-	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
-	for sidecar in $(SDK_RELEASED_SIDECARS); do $(sdk_suite) SDK_FLAGS=--released="$(CURDIR)/$$sidecar"; done
-endif
+	tests/released/run.sh $(RELEASED) $(if $(filter yes,$(SHORT)),-m 'not long')
 
-# Builds all programs of the first release, and prints their directory.
-released: $(addprefix target/released/$(FIRST_RELEASE)/,coterie coterie-sidecar coterie-operator coterie-worker)
-	@echo "$(CURDIR)/target/released/$(FIRST_RELEASE)"
+# Builds all programs of the previous release, and prints their directory.
+released: $(addprefix target/released/$(RELEASED)/,coterie coterie-sidecar coterie-operator coterie-worker)
+	@echo "$(CURDIR)/target/released/$(RELEASED)"
 
 # A program of a commit: target/released/COMMIT/PROGRAM
 target/released/%:

@@ -23,15 +23,12 @@ mkdir -p "$directory"
 seed=$(<"$directory/seed")
 
 release_suites() { # release_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
-  local target commit
+  local target
   for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
-    test-frameworks test-controller test-s3 test-fences test-page test-docs test-monitoring test-sim sim-porcupine; do
+    test-frameworks test-controller test-s3 test-fences test-page test-docs test-monitoring test-released test-sim sim-porcupine; do
     $1 "$target" make "$target"
   done
-  for commit in $(values RELEASED); do
-    $1 "test-released $commit" make test-released "RELEASED=$commit"
-    $1 "test-upgrade $commit" make test-upgrade "RELEASED=$commit" KUBERNETES=no
-  done
+  $1 test-upgrade make test-upgrade KUBERNETES=no
   $1 test-patroni make test-patroni "SEED=$seed"
   $1 'soak, each fault once' make soak MINUTES=0 "SEED=$seed"
   $1 'unused names' make bench-fleet FLEET=unused-names PGO=no

@@ -20,7 +20,6 @@ as_root() {
 }
 
 short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each, except the simulator's `make test-sim-short`
-  local last; last=$(values RELEASED | awk '{ print $NF }')
   $1 'programs' make test-programs
   $1 'failures' make test-failures "SHARE=$((seed / 7 % 4 + 1))/4"
   $1 'conformance' make test-suites "SUITES=$(turn SUITES)" ALL_WIRES=
@@ -30,8 +29,8 @@ short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each,
   $1 'real faults' as_root make chaos ROUNDS=1 "THREADS=$(turn THREADS)"
   $1 'object storage and fences' make test-s3 test-fences
   $1 'page, site, alerts, OpenAPI' make --jobs 2 --output-sync test-page test-docs test-monitoring test-openapi
-  $1 'rolling upgrade' make test-upgrade SHORT=yes "RELEASED=$last"
-  $1 'released interfaces' make test-released SHORT=yes "RELEASED=$last"
+  $1 'rolling upgrade' make test-upgrade SHORT=yes
+  $1 'released interfaces' make test-released SHORT=yes
   $1 'installation' as_root make test-install-short 'CASES=files installer image chart'
 }
 
@@ -57,10 +56,8 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   $1 4 'simulator: Porcupine' make sim-porcupine SEEDS=4 "FROM=$seed"
   for each in 1/3 2/3 3/3; do $1 10 "seeded bugs: $each" make sim-mutants "SHARE=$each"; done
 
-  for each in $(values RELEASED); do
-    $1 12 "upgrade from $each" make test-upgrade KUBERNETES=no "RELEASED=$each"
-    $1 12 "interfaces of $each" make test-released "RELEASED=$each" "SDK_LANGUAGES=$(turn SDK_LANGUAGES)" SDK_SIDECARS=clients
-  done
+  $1 12 'whole upgrade' make test-upgrade KUBERNETES=no
+  $1 8 'all released interfaces' make test-released
 }
 
 rows=()

@@ -121,7 +121,6 @@ const WARNINGS: &[Reason] = &[
     ClocksApart,
     VersionSkew,
     MachineVersionAboveLimit,
-    SettingWaits,
     SurvivesNoFailure,
     NamespacesNotWatched,
     NoDefaultPartitionGroup,

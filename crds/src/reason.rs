@@ -150,8 +150,6 @@ reasons! {
         "[Upgrade](../operations/upgrade.md) the older of the two.";
     MachineVersionAboveLimit => "The active machine version is above `spec.sidecar.maxMachineVersion`, and it cannot be lowered.",
         "Raise or remove `spec.sidecar.maxMachineVersion`.";
-    SettingWaits => "A field of the spec is not in effect, because the sidecars or the machine version are too old for it.",
-        "Finish the [upgrade](../operations/upgrade.md), or remove the field.";
     SurvivesNoFailure => "The Cluster has several pods and one voter.", "Set `spec.replicas` and `spec.managementVoters` to 3.";
     NamespacesNotWatched => "`spec.clients.namespaces` names other namespaces, but the operator watches only one.",
         "Install the operator without `watchNamespace`.";
@@ -189,8 +187,8 @@ reasons! {
     Unknown => "No member reports the state of the group's partitions.", "See the condition Ready.";
 
     // Tenants.
-    MembersTooOld => "The active machine version has no client rules or quotas. A new group is not created, and an existing one stays open.",
-        "Finish the [upgrade](../operations/upgrade.md), and raise or remove the Cluster's `spec.sidecar.maxMachineVersion`.";
+    MembersTooOld => "The active machine version is too old for this operator to set client rules or quotas. A new group is not created, and an existing one stays open.",
+        "Finish the [upgrade](../operations/upgrade.md).";
     DefaultHeld => "A namespace keeps its former default partition group, so that its old and new pods do not each elect a leader.",
         "[Move the namespace](../operations/tenants.md#move-a-running-namespace) with the annotation `coterie.dev/move-namespaces`.";
     NamespaceNotAdmitted => "A client rule names a namespace whose pods get no sidecar.",

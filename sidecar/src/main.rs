@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::num::NonZeroUsize;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -13,6 +13,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
 use coterie_core::config::{Collector, CollectorEndpoint, Config, Overrides, log_level};
 use coterie_core::timeline::Timeline;
+use coterie_core::version::OLDEST_SERVED;
 use coterie_sidecar::Node;
 use coterie_sidecar::base::versions::Versions;
 use coterie_sidecar::node::{Options, Sizes};
@@ -139,13 +140,16 @@ struct Run {
 
 /// The cap on the machine version, if there is one.
 #[derive(Clone, Copy)]
-struct Cap(Option<NonZeroU32>);
+struct Cap(Option<u32>);
 
 /// Templates unset a variable by leaving it empty.
-fn parse_cap(text: &str) -> Result<Cap, &'static str> {
-    let cap = Some(text.trim()).filter(|text| !text.is_empty()).map(str::parse).transpose();
-    cap.map(Cap)
-        .map_err(|_| "give this option or COTERIE_MAX_MACHINE_VERSION a machine version, such as 1, or leave it empty")
+fn parse_cap(text: &str) -> Result<Cap, String> {
+    match Some(text.trim()).filter(|text| !text.is_empty()).map(str::parse).transpose() {
+        Ok(cap) if cap.is_none_or(|cap| cap >= OLDEST_SERVED) => Ok(Cap(cap)),
+        _ => Err(format!(
+            "give this option or COTERIE_MAX_MACHINE_VERSION a machine version of {OLDEST_SERVED} or more, or leave it empty"
+        )),
+    }
 }
 
 fn parse_threads(text: &str) -> Result<NonZeroUsize, String> {
@@ -372,7 +376,7 @@ async fn return_free_memory() -> Infallible {
 
 fn versions(Cap(cap): Cap) -> Versions {
     let supported = Versions::default();
-    let Some(cap) = cap.map(NonZeroU32::get) else { return supported };
+    let Some(cap) = cap else { return supported };
     tracing::warn!(
         cap,
         supported = supported.machine,

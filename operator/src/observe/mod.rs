@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use coterie_crds::Cluster;
 use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::observed::{Pod, StatefulSet, VolumeClaim};
-use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, network_policy, older_sidecars, upgrade};
+use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, network_policy, upgrade};
 use coterie_operator_core::names;
 use coterie_operator_core::ownership::Owner;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet as StatefulSetObject;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod as PodObject};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as PodObject};
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -30,9 +30,6 @@ pub(crate) enum Error {
     /// The StatefulSet.
     #[error("read the StatefulSet")]
     StatefulSet(#[source] kube::Error),
-    /// The clients' ConfigMap.
-    #[error("read the clients' ConfigMap")]
-    ClientConfiguration(#[source] kube::Error),
     /// The pods.
     #[error("list the pods")]
     Pods(#[source] kube::Error),
@@ -69,21 +66,14 @@ pub(crate) struct Observation {
     pub(crate) members_client: Option<MembersClient>,
 }
 
-/// Returns the Cluster with the image that it has, while its upgrade to the operator's image is pending, and without a
-/// setting that could stop its sidecars. Everything that builds a pod starts from this.
+/// Returns the Cluster with the image that it has, while its upgrade to the operator's image is pending.
+/// Everything that builds a pod starts from this.
 pub(crate) async fn hold_image(
     client: &Client,
     object: &Cluster,
-    mut cluster: ValidatedCluster,
+    cluster: ValidatedCluster,
 ) -> Result<ValidatedCluster, Error> {
     let status = object.status.clone().unwrap_or_default();
-    if older_sidecars::may_reject_default_group(&cluster, &status) {
-        let (maps, name) = (client.api::<ConfigMap>(&cluster.namespace), names::client_configuration(&cluster.name));
-        if let Some(applied) = maps.get_opt(&name).await.map_err(Error::ClientConfiguration)? {
-            older_sidecars::hold_default_group(&mut cluster, &applied);
-        }
-    }
-
     let sets = client.api::<StatefulSetObject>(&cluster.namespace);
     let set = match status.sidecar {
         Some(_) => None,

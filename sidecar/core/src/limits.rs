@@ -35,7 +35,7 @@ pub const TERMS_KEPT: usize = 6;
 pub const TERM_HISTORIES_KEPT: usize = 10_000;
 /// The members of a group that states no `max_members`. Exceeded: `limit_reached`.
 pub const GROUP_MEMBERS_DEFAULT: u32 = 10_000;
-/// The highest `max_members`: 10,000 pods with the surge of a rollout. Below machine version 8, it is the default.
+/// The highest `max_members`: 10,000 pods with the surge of a rollout.
 /// Exceeded: `invalid_argument`.
 pub const GROUP_MEMBERS_MAX: u32 = 16_000;
 /// One group member's metadata, keys and values together. It is in every snapshot and every listing. Exceeded:
@@ -245,9 +245,9 @@ pub const READ_RESULTS_KEPT: usize = 10_000;
 /// The read results of one partition. Users cannot delete them, so they must fit the default memory budget. Exceeded:
 /// the oldest are dropped.
 pub const READ_RESULTS_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The results of one queue at machine version 1. The newest is always kept. Exceeded: the oldest are dropped.
+/// The results of one queue, while the first release's log is replayed. The newest is always kept. Exceeded: the oldest are dropped.
 pub const V1_RESULTS_BYTES_MAX: usize = 1024 * 1024;
-/// The results of one partition at machine version 1. Exceeded: the oldest are dropped.
+/// The results of one partition, while the first release's log is replayed. Exceeded: the oldest are dropped.
 pub const V1_PARTITION_RESULTS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 // ## Sessions
@@ -335,7 +335,7 @@ pub const QUOTA_ALLOWANCE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 // ## Cluster
 
-/// The members of one cluster, except retired ones without replicas. Below machine version 8, client sidecars count too.
+/// The members of one cluster, except retired ones without replicas.
 /// Exceeded: `limit_reached`.
 pub const CLUSTER_MEMBERS_MAX: usize = 1_000;
 /// The member names that a cluster has ever used. A retired member's record detects copies of its data directory.

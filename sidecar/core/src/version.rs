@@ -5,7 +5,7 @@
 //!
 //! | partition | the version is raised | safe because |
 //! |---|---|---|
-//! | the management group | if every recorded member supports it, except retired ones without replicas; older members are rejected from then on | its log orders registrations and the raise, and the first rejects the other |
+//! | the management group | if every recorded member supports it, except retired ones without replicas and those that [do not count](counts_for_raise); older members are rejected from then on | its log orders registrations and the raise, and the first rejects the other |
 //! | any other | by its leader, to the version of the management group | that version never falls |
 //!
 //! A machine at an earlier version must keep the earlier behavior, down to the bytes of its snapshot. New commands and
@@ -19,104 +19,97 @@ use crate::code::{ErrorCode, Rejection};
 /// The newest machine version that this binary supports.
 pub const MACHINE_VERSION: u32 = 14;
 
+/// The oldest machine version at which applications are served, and the oldest that a peer must support. Earlier ones are
+/// only replayed, so their features are private to this crate.
+pub const OLDEST_SERVED: u32 = 13;
+
+/// The step that a cluster below [`OLDEST_SERVED`] must take.
+pub const STEP_FROM_OLDER: &str = "first upgrade all members and client sidecars to the release 77f2ad53, or stop them all \
+                                   and start them with this release";
+
 /// The version that every machine starts with.
-pub const FIRST: u32 = 1;
+pub(crate) const FIRST: u32 = 1;
 
 // Each feature has the machine version that introduced it.
 
 /// Only begun tasks use attempts and hold time, and requeued tasks back off.
-pub const BEGUN_TASKS: u32 = 2;
+pub(crate) const BEGUN_TASKS: u32 = 2;
 /// Unread results are kept.
-pub const UNREAD_RESULTS: u32 = 2;
+pub(crate) const UNREAD_RESULTS: u32 = 2;
 /// Waiting tasks can be cancelled.
-pub const CANCELLED_TASKS: u32 = 2;
+pub(crate) const CANCELLED_TASKS: u32 = 2;
 /// The names of locks are not recorded. A lock with a replication of its own is reserved in its default partition.
-pub const UNRECORDED_LOCKS: u32 = 2;
+pub(crate) const UNRECORDED_LOCKS: u32 = 2;
 /// The reply to a join can omit the other members.
-pub const BRIEF_JOINS: u32 = 2;
-/// Replicas report shortages by write class.
-pub const WRITE_CLASSES: u32 = 2;
+pub(crate) const BRIEF_JOINS: u32 = 2;
 
 /// The unread result of a task that asks for a reply is protected at any size.
-pub const PROTECTED_REPLIES: u32 = 3;
+pub(crate) const PROTECTED_REPLIES: u32 = 3;
 /// The registry records the default partition group.
-pub const DEFAULT_PARTITION_GROUP: u32 = 3;
-/// Groups, maps, locks and queues are listed in pages.
-pub const PAGED_LISTINGS: u32 = 3;
+pub(crate) const DEFAULT_PARTITION_GROUP: u32 = 3;
 
 /// A task that keeps going to consumers that stop is parked instead of charged.
-pub const PARKED_TASKS: u32 = 4;
-
-/// A partition group that names no number of partitions is created with one, and an existing one may have any number.
-pub const SINGLE_PARTITIONS: u32 = 5;
-/// Raft replicas answer the messages that let followers serve linearizable reads.
-pub const FOLLOWER_READS: u32 = 5;
+pub(crate) const PARKED_TASKS: u32 = 4;
 
 /// The management group takes the steps of a restore, and its revisions carry a [timeline](crate::timeline).
-pub const TIMELINES: u32 = 6;
+pub(crate) const TIMELINES: u32 = 6;
 
 /// Locks have shares.
-pub const SHARES: u32 = 7;
+pub(crate) const SHARES: u32 = 7;
 /// Maps have transactions, and with them additions and entries that end.
-pub const TRANSACTIONS: u32 = 7;
+pub(crate) const TRANSACTIONS: u32 = 7;
 /// Queues have schedules.
-pub const SCHEDULES: u32 = 7;
+pub(crate) const SCHEDULES: u32 = 7;
 
 /// Unused names count against no limit, and are evicted.
-pub const UNUSED_NAMES: u32 = 8;
+pub(crate) const UNUSED_NAMES: u32 = 8;
 /// Idle partitions drop old results, and active client IDs have a higher limit.
-pub const RESULT_EXPIRY: u32 = 8;
+pub(crate) const RESULT_EXPIRY: u32 = 8;
 /// A group's `max_members` can exceed its default.
-pub const LARGE_GROUPS: u32 = 8;
+pub(crate) const LARGE_GROUPS: u32 = 8;
 /// Client sidecars have a limit of their own, and members publish the topology to them.
-pub const CLIENT_FLEETS: u32 = 8;
-/// Members poll the changes of the registry instead of all of it.
-pub const REGISTRY_CHANGES: u32 = 8;
+pub(crate) const CLIENT_FLEETS: u32 = 8;
 /// A lock's tokens cannot be raised into a later timeline.
-pub const BOUNDED_TOKEN_FLOORS: u32 = 8;
+pub(crate) const BOUNDED_TOKEN_FLOORS: u32 = 8;
 
 /// Consumers report the tasks that they start, deliveries count attempts, and a requeue has a reason and a retry policy.
-pub const DELIVERY_DETAILS: u32 = 9;
-/// Partition leaders queue the waiters of rate limiters.
-pub const PERMIT_QUEUES: u32 = 9;
-/// A client sidecar that supports this version subscribes to the topology.
-pub const SUBSCRIBING_CLIENTS: u32 = 9;
+pub(crate) const DELIVERY_DETAILS: u32 = 9;
 
 /// A partition records the last terms of its groups, and a sidecar says why it makes a member leave.
-pub const TERM_HISTORY: u32 = 10;
+pub(crate) const TERM_HISTORY: u32 = 10;
 /// Deduplication stores a [`crate::command::Refusal`] in place of its text.
-pub const REFUSALS: u32 = 10;
+pub(crate) const REFUSALS: u32 = 10;
 
 /// Partition groups have rules and quotas, which every member enforces, and the registry records who a client sidecar is.
-pub const TENANTS: u32 = 11;
+pub(crate) const TENANTS: u32 = 11;
 
 /// Groups have shards, whose tokens fence maps.
-pub const SHARDS: u32 = 12;
+pub(crate) const SHARDS: u32 = 12;
 /// Tasks can name a sequence, whose tokens fence entries.
-pub const SEQUENCES: u32 = 12;
+pub(crate) const SEQUENCES: u32 = 12;
 
 /// A sidecar can suspend the candidacy of a member that cannot work.
-pub const SUSPENSIONS: u32 = 13;
+pub(crate) const SUSPENSIONS: u32 = 13;
 /// An owner can give up a shard whose work keeps failing.
-pub const FAILING_SHARDS: u32 = 13;
+pub(crate) const FAILING_SHARDS: u32 = 13;
 /// An owner releases the shards that it has gained last.
-pub const STICKY_SHARDS: u32 = 13;
+pub(crate) const STICKY_SHARDS: u32 = 13;
 /// A sequence can halt at its dead letter.
-pub const HALTED_SEQUENCES: u32 = 13;
+pub(crate) const HALTED_SEQUENCES: u32 = 13;
 /// A schedule can forbid overlapping runs.
-pub const EXCLUSIVE_SCHEDULES: u32 = 13;
+pub(crate) const EXCLUSIVE_SCHEDULES: u32 = 13;
 /// A token is recorded without a write, and also in a map that does not exist yet.
-pub const FENCED_READS: u32 = 13;
+pub(crate) const FENCED_READS: u32 = 13;
 /// A snapshot stores the value of a broadcast task once, and every member counts it once.
-pub const SHARED_VALUES: u32 = 13;
+pub(crate) const SHARED_VALUES: u32 = 13;
 /// Deduplication stores no payload of a schedule, and a quota bounds the outcomes that it remembers.
-pub const BOUNDED_OUTCOMES: u32 = 13;
+pub(crate) const BOUNDED_OUTCOMES: u32 = 13;
 /// A namespace keeps its default partition group until it is moved, and a move raises terms and tokens.
-pub const NAMESPACE_MOVES: u32 = 13;
+pub(crate) const NAMESPACE_MOVES: u32 = 13;
 /// A move of replicas can be cancelled.
-pub const CANCELLED_MOVES: u32 = 13;
+pub(crate) const CANCELLED_MOVES: u32 = 13;
 /// A retired member without replicas does not count against the limit of members.
-pub const UNCOUNTED_RETIRED_MEMBERS: u32 = 13;
+pub(crate) const UNCOUNTED_RETIRED_MEMBERS: u32 = 13;
 
 /// A sequence halts at its dead letter unless its queue says otherwise. A schedule never halts.
 pub const HALTING_BY_DEFAULT: u32 = 14;
@@ -160,7 +153,7 @@ pub const CORRECTED_CLOCKS: u32 = 14;
 
 /// The oldest version of a client sidecar that members accept, up to [`OLDEST_CLIENT_ACCEPTED_UNTIL`]. It has no replica,
 /// and those versions send it nothing that it cannot read.
-pub const OLDEST_CLIENT: u32 = 7;
+pub(crate) const OLDEST_CLIENT: u32 = 7;
 /// See [`OLDEST_CLIENT`].
 const OLDEST_CLIENT_ACCEPTED_UNTIL: u32 = 13;
 
@@ -189,8 +182,16 @@ pub fn require(feature: &str, needed: u32, current: u32) -> Result<(), Rejection
 }
 
 /// Returns the version that a client sidecar must support while `active` is active.
-pub fn required_of_client(active: u32) -> u32 {
+pub(crate) fn required_of_client(active: u32) -> u32 {
     if active <= OLDEST_CLIENT_ACCEPTED_UNTIL { active.min(OLDEST_CLIENT) } else { active }
+}
+
+/// Returns whether a raise to version `to` must wait for a sidecar that has registered with version `supported`.
+///
+/// A sidecar below [`OLDEST_SERVED`] is refused, and so can only return with a newer release. If it counted, a member that
+/// stays down would keep old data from being served.
+pub fn counts_for_raise(supported: u32, to: u32) -> bool {
+    supported >= OLDEST_SERVED || to <= OLDEST_SERVED
 }
 
 /// Returns the rejection of a member whose binary does not support the active `version`.

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
+use coterie_core::MemberName;
 use coterie_core::capacity::{Shortage, WriteClass};
-use coterie_core::{MemberName, version};
 use serde::{Deserialize, Serialize};
 
 use crate::transport::Target;
@@ -32,23 +32,11 @@ pub(crate) enum FreeSpace {
     Ample,
     /// The replica accepts only essential commands. The text describes the shortage.
     Short(String),
-    /// The replica accepts some classes of commands. Releases can decode this variant from [`version::WRITE_CLASSES`] on.
+    /// The replica accepts some classes of commands.
     Limited { memory: Option<Shortage>, volume: Option<Shortage> },
 }
 
 impl FreeSpace {
-    /// Converts the report to a form that every replica of a partition with this machine version can decode.
-    pub(crate) fn for_version(self, machine_version: u32) -> Self {
-        match self {
-            Self::Limited { memory, volume } if machine_version < version::WRITE_CLASSES => {
-                // `Short` would also reject joins and locks.
-                let memory = memory.filter(|shortage| shortage.up_to > WriteClass::Data);
-                volume.or(memory).map_or(Self::Ample, |shortage| Self::Short(shortage.reason))
-            }
-            free_space => free_space,
-        }
-    }
-
     /// Returns why the replica lacks memory for this class of commands.
     pub(crate) fn memory_shortage(&self, class: WriteClass) -> Option<&str> {
         match self {
@@ -165,18 +153,6 @@ mod tests {
 
     fn short() -> FreeSpace {
         FreeSpace::Short("7 bytes left".to_owned())
-    }
-
-    #[test]
-    fn a_partition_of_the_first_version_gets_shortages_in_the_first_form() {
-        let limited = |up_to| FreeSpace::Limited {
-            memory: Some(Shortage { up_to, reason: "7 bytes left".to_owned() }),
-            volume: None,
-        };
-        assert_eq!(limited(WriteClass::Data).for_version(version::FIRST), FreeSpace::Ample);
-        let free_space = limited(WriteClass::Coordination);
-        assert_eq!(free_space.clone().for_version(version::FIRST), short());
-        assert_eq!(free_space.clone().for_version(version::WRITE_CLASSES), free_space);
     }
 
     #[test]

@@ -124,6 +124,7 @@ pub(crate) struct SnapshotSource {
 pub(crate) struct LogGrowth {
     commands: u64,
     bytes: u64,
+    raises: u64,
 }
 
 /// The applied state of one replica, with its watchers, clock and snapshot counters.
@@ -144,6 +145,7 @@ pub(crate) struct Replica {
     /// Whether the replicas take turns to write their snapshots.
     pub(crate) staggers_snapshots: AtomicBool,
     commands_since_snapshot: AtomicU64,
+    raises_since_snapshot: AtomicU64,
     bytes_since_snapshot: AtomicU64,
     /// The size of the last snapshot file.
     snapshot_bytes: AtomicU64,
@@ -197,6 +199,7 @@ impl Replica {
             is_log_aged: AtomicBool::new(false),
             staggers_snapshots: AtomicBool::new(false),
             commands_since_snapshot: AtomicU64::new(0),
+            raises_since_snapshot: AtomicU64::new(0),
             bytes_since_snapshot: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             snapshot_due: Notify::new(),
@@ -308,7 +311,10 @@ impl Replica {
             state.last = Some(id);
         }
         let applied = state.applied();
-        self.version.store(state.machine.version(), Ordering::Release);
+        if self.version.swap(state.machine.version(), Ordering::Release) < state.machine.version() {
+            self.raises_since_snapshot.fetch_add(1, Ordering::Relaxed);
+            self.snapshot_due.notify_one();
+        }
         drop(hub);
         drop(state);
         self.applied.send_replace(applied);
@@ -379,7 +385,13 @@ impl Replica {
 
     /// Returns whether enough was applied for another snapshot. A large snapshot is rewritten only after half its size
     /// was applied. Otherwise a partition would write its whole state for every few megabytes of changes.
+    ///
+    /// A snapshot also follows each raise of the machine version, so that no entry of earlier rules is replayed again.
     pub(crate) fn is_snapshot_due(&self) -> bool {
+        if self.raises_since_snapshot.load(Ordering::Relaxed) > 0 {
+            return true;
+        }
+
         let entries = self.commands_since_snapshot.load(Ordering::Relaxed);
         let bytes = self.bytes_since_snapshot.load(Ordering::Relaxed);
         let divisor = if self.is_log_aged.load(Ordering::Relaxed) { AGED_LOG_DIVISOR } else { 1 };
@@ -408,14 +420,19 @@ impl Replica {
             counted: LogGrowth {
                 commands: self.commands_since_snapshot.load(Ordering::Relaxed),
                 bytes: self.bytes_since_snapshot.load(Ordering::Relaxed),
+                raises: self.raises_since_snapshot.load(Ordering::Relaxed),
             },
         }
     }
 
     /// Records a written snapshot of `bytes`, and subtracts what it covers from the counters.
     pub(crate) fn note_snapshot_written(&self, counted: LogGrowth, bytes: u64) {
-        let LogGrowth { commands, bytes: applied } = counted;
-        for (count, less) in [(&self.commands_since_snapshot, commands), (&self.bytes_since_snapshot, applied)] {
+        let LogGrowth { commands, bytes: applied, raises } = counted;
+        for (count, less) in [
+            (&self.commands_since_snapshot, commands),
+            (&self.bytes_since_snapshot, applied),
+            (&self.raises_since_snapshot, raises),
+        ] {
             count.update(Ordering::Relaxed, Ordering::Relaxed, |count| count.saturating_sub(less));
         }
         self.is_log_aged.store(false, Ordering::Relaxed);

@@ -163,7 +163,7 @@ async fn a_client_sidecar_whose_record_is_removed_registers_again() {
 }
 
 #[tokio::test]
-async fn a_peer_that_polls_is_sent_only_the_changes_unless_it_is_of_an_earlier_release() {
+async fn a_peer_that_polls_is_sent_only_the_changes() {
     let scenario = async {
         let member = ready_member().await;
         let (client, _) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
@@ -171,15 +171,16 @@ async fn a_peer_that_polls_is_sent_only_the_changes_unless_it_is_of_an_earlier_r
         let view = member.node.context().cluster_view();
         view.wait_for(|view| view.registry.clients.len() == 2).await;
         let mut peer = client.context().peers().client(&"one".into()).unwrap();
-        let mut poll = async |machine_version, known_revision| {
+        let mut poll = async |known_revision| {
+            let machine_version = version::MACHINE_VERSION;
             peer.directory(peer::RegistryRequest { machine_version, known_revision }).await.unwrap().into_inner()
         };
-        let first = poll(version::REGISTRY_CHANGES, 0).await;
+        let first = poll(0).await;
 
         let op = RegistryOp::SetZone { member: "pod".into(), zone: "moved".into() };
         let revision = change_registry(&member.node, op).await;
         view.wait_for(|view| view.revision.0 >= revision).await;
-        let (changes, whole) = (poll(version::REGISTRY_CHANGES, first.revision).await, poll(0, first.revision).await);
+        let (changes, whole) = (poll(first.revision).await, poll(0).await);
         assert_eq!((changes.changes_since, whole.changes_since), (first.revision, 0));
         let [changes, whole] = [changes, whole].map(|it| String::from_utf8_lossy(&it.registry).into_owned());
         assert!(changes.contains("moved") && !changes.contains("bystander") && whole.contains("bystander"));

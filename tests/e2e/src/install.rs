@@ -140,9 +140,7 @@ impl<'a> Installation<'a> {
     /// Uninstalls the release, and deletes what that keeps: the operator's namespace, and the CRDs with all their resources.
     pub(crate) fn purge(&self) -> Result<()> {
         self.uninstall()?;
-        self.kubectl().run(&["delete", "crd", CLUSTERS, PARTITION_GROUPS, RECOVERIES])?;
-        // The first release lacks these.
-        self.kubectl().run(&["delete", "crd", "--ignore-not-found", BACKUPS, SCHEDULES])?;
+        self.kubectl().run(&["delete", "crd", CLUSTERS, PARTITION_GROUPS, RECOVERIES, BACKUPS, SCHEDULES])?;
         self.kubectl().run(&["delete", "namespace", NAMESPACE]).map(drop)
     }
 

@@ -11,7 +11,7 @@ use coterie_core::registry::{
 };
 use coterie_core::{
     ConsumerId, MemberId, NodeId, Primitive, PrimitiveKind, QueueId, RequestId, Revision, SessionId, TERM_BITS, TaskId,
-    Term, Token, version,
+    Term, Token,
 };
 
 /// The Unix time in the IDs of the requests. A machine rejects a request from too far in its future.
@@ -161,7 +161,7 @@ pub fn version_7_envelopes() -> Vec<Envelope> {
     let cron = Recurrence::Cron { expression: "30 2 * * MON".to_owned(), time_zone: "Europe/Berlin".to_owned() };
     let step = ScheduleStep { handled_ms: 2_000_000, submits: true, wake_ms: 2_001_000 };
     let commands = [
-        Command::RaiseVersion(version::TRANSACTIONS),
+        Command::RaiseVersion(7),
         Command::OpenSession { member: "pod-1".into(), incarnation: 1, ttl_ms: 5_000 },
         Command::Group { name: "g".into(), op: GroupOp::Create { config: None } },
         // The 4th, whose revision the step names.
@@ -193,7 +193,7 @@ pub fn shard_envelopes() -> Vec<Envelope> {
     let put = MapOp::Put { key: "key".into(), value: "7".into(), condition: Condition::Always };
 
     let commands = [
-        Command::RaiseVersion(version::SHARDS),
+        Command::RaiseVersion(12),
         Command::OpenSession { member: "pod-1".into(), incarnation: 1, ttl_ms: 5_000 },
         join.clone(),
         join,

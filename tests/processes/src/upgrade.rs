@@ -9,7 +9,7 @@
 //! Then that client is replaced too. The machine version rises, and the earlier release is refused as a member and as a client. If both
 //! have the same machine version, the earlier release stays welcome.
 //!
-//! From machine version 7 on, clients and members mix until the version rises. So a second client sidecar runs this build from the start.
+//! Clients and members mix until the version rises. So a second client sidecar runs this build from the start.
 //!
 //! After each step the replicas are compared. A stale read comes from the local replica and names its revision, so two
 //! responses with the same revision must be equal, whichever release returned them.
@@ -23,10 +23,9 @@ use anyhow::{Context as _, Result, ensure};
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
 use coterie_client::{Client, ClientOptions};
 use coterie_core::config::builder::{Group, Profile};
-use coterie_core::version::{MACHINE_VERSION, OLDEST_CLIENT, TRANSACTIONS};
+use coterie_core::version::MACHINE_VERSION;
 use coterie_workloads::progress::Activity;
 use coterie_workloads::real::Clients;
-use reqwest::Method;
 use serde_json::Value;
 
 const MEMBERS: usize = 3;
@@ -60,8 +59,6 @@ struct Upgrade<'a> {
     http: reqwest::Client,
     /// At how many revisions all members must agree on each resource after each step.
     revisions: usize,
-    /// Whether clients of either release work with members of the other, at any machine version.
-    mixes_clients: bool,
     started: Instant,
 }
 
@@ -79,18 +76,14 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bo
     cluster.wait_ready(WAIT_TIMEOUT).await?;
 
     let http = coterie_workloads::http::builder().timeout(WAIT_TIMEOUT).build()?;
-    let mixes_clients = read_gauge(&http, &cluster, "coterie_supported_machine_version").await? >= Some(OLDEST_CLIENT);
-    if mixes_clients {
-        cluster.add("new-client", "new-client", |_, builder| builder.profile(Profile::Client))?;
-        cluster.restart(NEW_CLIENT).await?;
-    }
+    cluster.add("new-client", "new-client", |_, builder| builder.profile(Profile::Client))?;
+    cluster.restart(NEW_CLIENT).await?;
 
     let endpoints: Vec<_> = cluster.members().iter().map(|local| (local.name.clone(), local.endpoint())).collect();
     let clients = Clients::start(seed, &endpoints)?;
     let upgraded = async {
         clients.wait_for_writes().await?;
-        let upgrade =
-            Upgrade { cluster: &cluster, clients: &clients, http, revisions, mixes_clients, started: Instant::now() };
+        let upgrade = Upgrade { cluster: &cluster, clients: &clients, http, revisions, started: Instant::now() };
         upgrade.run(&released).await
     };
     let upgraded = upgraded.await;
@@ -124,19 +117,15 @@ impl Upgrade<'_> {
         let raised = || self.count_in_logs(RAISED) - at_start;
         let partitions = self.count_partitions().await?;
 
-        if self.mixes_clients {
-            // The released client sidecar does not notice a forced release.
-            self.clients.start_removals([0, NEW_CLIENT]);
-            self.clients.wait_for_progress(&DELIVERIES).await?;
-            self.report("a client of this build works with members of the earlier release");
-        }
+        // The released client sidecar does not notice a forced release.
+        self.clients.start_removals([0, NEW_CLIENT]);
+        self.clients.wait_for_progress(&DELIVERIES).await?;
+        self.report("a client of this build works with members of the earlier release");
+
         for member in 0..last {
             self.replace(member, current, "this build").await?;
         }
         let version = self.machine_version().await?;
-        if version < TRANSACTIONS {
-            self.expect_refused_features(0).await?;
-        }
         let capped = self.write_capped_program(version)?;
         self.replace(last, &capped, &format!("this build, capped at machine version {version}")).await?;
         for member in 0..MEMBERS {
@@ -164,9 +153,6 @@ impl Upgrade<'_> {
         }
 
         println!("{}", writers.finish().await?);
-        if version < TRANSACTIONS {
-            self.clients.excuse_first_release();
-        }
         println!("{}", self.clients.finish().await?);
         Ok(())
     }
@@ -206,24 +192,6 @@ impl Upgrade<'_> {
         ensure!(!is_ready, "the earlier release is ready on newer data");
         self.report(&format!("the earlier release is refused: {}", refusal().unwrap_or_default()));
         Ok(self.cluster.kill(member)?)
-    }
-
-    /// Checks that a member of this build refuses what a member of the earlier release could not apply.
-    async fn expect_refused_features(&self, member: usize) -> Result<()> {
-        for (feature, method, path, body) in [
-            ("permits", Method::POST, "locks/early/acquire", r#"{"permits": 1}"#),
-            ("ttl", Method::PUT, "maps/early/entries/key?ttl-ms=1000", ""),
-            ("add", Method::POST, "maps/early/entries/key/add", ""),
-            ("a transaction", Method::POST, "maps/early/transaction", r#"{"changes": [{"key": "key", "text": "x"}]}"#),
-            ("a schedule", Method::PUT, "groups/team/queues/jobs/schedules/early?cron=@yearly", ""),
-        ] {
-            let url = format!("{}/v1/{path}", self.cluster.endpoint(member));
-            let problem: Value = self.http.request(method, url).body(body).send().await?.json().await?;
-            let detail = problem["detail"].as_str().unwrap_or_default();
-            ensure!(problem["code"] == "not_in_this_version" && detail.starts_with(feature), "{path}: {problem}");
-            self.report(&format!("refused beside the earlier release: {detail}"));
-        }
-        Ok(())
     }
 
     async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {

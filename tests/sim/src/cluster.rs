@@ -49,8 +49,8 @@ pub(crate) const NEIGHBOUR: &str = "spare";
 /// The release that a host runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// This source tree, capped at the machine version of the first release.
-    First,
+    /// This source tree, capped at the machine version of the previous release.
+    Previous,
     /// The release in this source tree.
     Older,
     /// A next release that exists only in the simulator: see `Machine::count` in `sidecar/core`.
@@ -62,7 +62,7 @@ impl Release {
     pub fn versions(self) -> Versions {
         let older = Versions::default();
         match self {
-            Self::First => older.capped(version::FIRST),
+            Self::Previous => older.capped(version::OLDEST_SERVED),
             Self::Older => older,
             Self::Newer => Versions {
                 machine: older.machine + 1,

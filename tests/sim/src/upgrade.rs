@@ -1,4 +1,4 @@
-//! A rolling upgrade from the first machine version, the way back, and the upgrade again, under the clients of the chaos
+//! A rolling upgrade from the previous machine version, the way back, and the upgrade again, under the clients of the chaos
 //! scenario. Nothing else fails, so no write through a running member may take long.
 
 use std::time::Duration;
@@ -8,7 +8,7 @@ use coterie_proto::v1;
 use coterie_proto::v1::maps_client::MapsClient;
 use coterie_sidecar::SidecarState;
 
-use crate::cluster::Release::{First, Older};
+use crate::cluster::Release::{Older, Previous};
 use crate::cluster::{Cluster, HostRun, StorageMode};
 use crate::world::HOSTS;
 use crate::{application, chaos};
@@ -26,11 +26,11 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// Runs the scenario. Returns its trace and the duration of the slowest write, in milliseconds.
 pub fn run(seed: u64) -> Result<(String, u64)> {
     let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, StorageMode::OnDisk, applications);
-    cluster.sim_hosts().for_each(|sim_host| sim_host.install(First));
+    cluster.sim_hosts().for_each(|sim_host| sim_host.install(Previous));
     let history = cluster.history.clone();
     wait_for_writes(&mut cluster)?;
     // In the first pass the last member is capped, which keeps the way back open.
-    for releases in [[Older, Older, First], [First; 3], [Older; 3]] {
+    for releases in [[Older, Older, Previous], [Previous; 3], [Older; 3]] {
         for (host, release) in HOSTS.into_iter().zip(releases) {
             history.note(host, &format!("REPLACED by {release:?}"));
             let runs = cluster.sim_host(host).run_count();

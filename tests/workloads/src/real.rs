@@ -100,12 +100,6 @@ impl Clients {
         &self.history
     }
 
-    /// Excuses the locks that were so far renewed for 0 ms, as a sidecar of the first release does while it stops.
-    /// Overlapping holds are still checked, and so are later renewals.
-    pub fn excuse_first_release(&self) {
-        self.history.observations().holds.iter_mut().for_each(|hold| hold.had_zero_ttl = false);
-    }
-
     /// Waits until the clients of every member have had new writes acknowledged.
     ///
     /// # Errors

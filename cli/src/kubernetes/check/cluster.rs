@@ -1,5 +1,6 @@
 //! The checks of one Cluster: first what its members report, then the operator's conditions.
 
+use coterie_core::version::{OLDEST_SERVED, STEP_FROM_OLDER};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
@@ -99,6 +100,9 @@ pub(super) fn before_upgrade(observed: &ObservedCluster, machine_version: u32) -
     findings.push(if active > supported {
         let message = format!("the machine version is {active}, and this release supports only {supported}");
         Finding::problem(ID, Failed, message, "Choose a newer release.")
+    } else if active < OLDEST_SERVED.into() {
+        let message = format!("the machine version is {active}, and a rolling upgrade needs {OLDEST_SERVED}");
+        Finding::problem(ID, Failed, message, &format!("Do not roll this release out: {STEP_FROM_OLDER}."))
     } else if next > active {
         let fix = "To keep the way back open, set `spec.sidecar.maxMachineVersion` (docs/operations/upgrade.md).";
         Finding::problem(ID, Warning, format!("the machine version rises to {next}, which cannot be undone"), fix)

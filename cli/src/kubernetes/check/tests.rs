@@ -74,11 +74,13 @@ fn the_fullest_member_decides_about_capacity() {
 #[test]
 fn an_upgrade_warns_if_it_closes_the_way_back_and_a_downgrade_fails() {
     let mut observed = fixtures::cluster(&[0, 1, 2]);
-    observed.cluster["status"]["machineVersion"] = 4.into();
-    assert_eq!(problems(&cluster::before_upgrade(&observed, 5)), [("machine-version", Warning)]);
-    assert_eq!(problems(&cluster::before_upgrade(&observed, 3)), [("machine-version", Failed)]);
-    observed.cluster["spec"]["sidecar"] = json!({"maxMachineVersion": 4, "image": "pinned"});
-    assert_eq!(problems(&cluster::before_upgrade(&observed, 5)), [("image", Warning)]);
+    observed.cluster["status"]["machineVersion"] = 12.into();
+    assert_eq!(problems(&cluster::before_upgrade(&observed, 15)), [("machine-version", Failed)]);
+    observed.cluster["status"]["machineVersion"] = 14.into();
+    assert_eq!(problems(&cluster::before_upgrade(&observed, 15)), [("machine-version", Warning)]);
+    assert_eq!(problems(&cluster::before_upgrade(&observed, 13)), [("machine-version", Failed)]);
+    observed.cluster["spec"]["sidecar"] = json!({"maxMachineVersion": 14, "image": "pinned"});
+    assert_eq!(problems(&cluster::before_upgrade(&observed, 15)), [("image", Warning)]);
     let operator = json!({"metadata": {"labels": {"app.kubernetes.io/version": "0.10.0"}}});
     assert_eq!(["0.9.0", "0.11.0"].map(|target| platform::release(&operator, target).outcome), [Failed, Outcome::Ok]);
 }

@@ -1,8 +1,8 @@
 //! The sidecars' configuration file. All pods of a StatefulSet share it, and each takes its member name from its pod
 //! name. It is built with the same typed builder as hand-written files and local clusters.
 //!
-//! Any change of the generated text changes its hash and replaces every pod. Sidecars of every release must accept the
-//! text: see [`older_sidecars`](super::older_sidecars).
+//! Any change of the generated text changes its hash and replaces every pod. Sidecars of the previous release must
+//! accept the text, because a restarted container reads the current ConfigMap.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

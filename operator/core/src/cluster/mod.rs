@@ -22,7 +22,6 @@ pub mod maintenance;
 pub mod mesh;
 pub mod network_policy;
 pub mod observed;
-pub mod older_sidecars;
 pub mod placement;
 pub mod plan;
 pub mod pod;

@@ -13,6 +13,7 @@
 //! `Upgrading` is written before any object gets the image. A stale copy of a Cluster, or an operator that has just
 //! started, therefore never applies an image ahead of its turn.
 
+use coterie_core::version::OLDEST_SERVED;
 use coterie_crds::cluster::ClusterStatus;
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
@@ -35,8 +36,14 @@ pub fn has_reason(status: &ClusterStatus, reason: Reason) -> bool {
 /// the pin, or it has never formed and so serves nobody.
 pub(super) fn skips_queue(status: &ClusterStatus) -> bool {
     has_reason(status, Reason::Upgrading)
-        || has_reason(status, Reason::ImagePinned)
+        || (has_reason(status, Reason::ImagePinned) && !is_too_old(status))
         || (status.sidecar.is_some() && status.cluster_id.is_none())
+}
+
+/// Returns whether a Cluster has formed, and cannot take this release in a rolling upgrade. The first release reports no
+/// machine version.
+pub(super) fn is_too_old(status: &ClusterStatus) -> bool {
+    status.cluster_id.is_some() && status.machine_version < Some(OLDEST_SERVED.into())
 }
 
 /// Returns the active machine version, if `target` is the previous image and the version has risen since the Cluster ran

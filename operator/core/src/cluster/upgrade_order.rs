@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 
+use coterie_core::version::{OLDEST_SERVED, STEP_FROM_OLDER};
 use coterie_crds::cluster::{Cluster, ClusterStatus};
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
@@ -111,6 +112,8 @@ fn obstacle(
         Some("spec.hibernated is true".to_owned())
     } else if let Some(open) = condition::find(&status.conditions, ConditionType::PortsOpen).filter(|_| !is_way_back) {
         Some(open.message.clone())
+    } else if upgrade::is_too_old(status) && !settings.is_sidecar_pinned {
+        Some(format!("its machine version is below {OLDEST_SERVED}; {STEP_FROM_OLDER}, with spec.sidecar.image"))
     } else if let Some(active) = upgrade::version_beyond(status, target) {
         Some(format!(
             "the machine version has risen to {active} since this Cluster ran that image; if the image supports it, set spec.sidecar.image"

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 
 use coterie_core::config;
+use coterie_core::version::OLDEST_SERVED;
 use coterie_crds::bootstrap::BackupSource;
 use coterie_crds::cluster::{
     AssignedIds, Clients, Cluster, ClusterSpec, DisruptionBudget, Leader, Profile, PullSecret, Resources, Retention,
@@ -79,10 +80,6 @@ pub struct ValidatedCluster {
     pub progress_deadline_seconds: i64,
     /// The default partition group that the spec requests.
     pub default_group: Option<DefaultGroup>,
-    /// Whether `default_group` is the former one, because the spec's could stop an older sidecar.
-    pub is_default_group_held: bool,
-    /// Whether the spec has a lowest timeline for copied volumes.
-    pub has_min_timeline: bool,
     /// The backup that the Cluster starts from.
     pub bootstrap: Option<BackupSource>,
     /// The members' volumes.
@@ -328,7 +325,7 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
         security,
         paused,
         hibernated: _,
-        min_timeline,
+        min_timeline: _,
         maintenance_windows,
     } = &cluster.spec;
     let data_members = cluster.spec.data_members();
@@ -360,8 +357,8 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
             Profile::Client => problems.push("spec.profiles: Client is not for a Cluster; use Consensus".to_owned()),
         }
     }
-    if let Some(version) = sidecar.max_machine_version.filter(|version| *version < 1) {
-        problems.push(format!("spec.sidecar.maxMachineVersion is {version}: it must be 1 or more"));
+    if let Some(version) = sidecar.max_machine_version.filter(|version| i64::from(*version) < OLDEST_SERVED.into()) {
+        problems.push(format!("spec.sidecar.maxMachineVersion is {version}: it must be {OLDEST_SERVED} or more"));
     }
     check_storage("spec.storage", storage, &mut problems);
     let template = template.as_ref().and_then(|template| split(template, &mut problems));
@@ -388,8 +385,6 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
         default_group: default_partition_group
             .as_ref()
             .map(|name| DefaultGroup { name: name.clone(), force: forced == Some(name) }),
-        is_default_group_held: false,
-        has_min_timeline: min_timeline.is_some_and(|timeline| timeline > 0),
         retention: storage.retention,
         bootstrap: bootstrap.as_ref().map(|bootstrap| bootstrap.backup.clone()),
         sidecar,

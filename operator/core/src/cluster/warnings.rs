@@ -5,7 +5,7 @@ use coterie_crds::reason::Reason;
 
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
-use super::{budget, default_group, older_sidecars, placement, probes, qos, quotas, tenant_warnings, volumes};
+use super::{budget, default_group, placement, probes, qos, quotas, tenant_warnings, volumes};
 use crate::condition::{ConditionUpdate, Warning};
 
 /// The clock skew above which the operator warns. No guarantee depends on synchronized clocks, but certificates are
@@ -20,8 +20,6 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
         clock_skews(observed),
         versions(observed, cluster.operator_version),
         machine_version_limit(cluster),
-        older_sidecars::ignored_warning(cluster, observed),
-        older_sidecars::held_warning(cluster),
         survives_no_failure(cluster),
         unwatched_namespaces(cluster),
         default_group::warning(cluster, &observed.view),

@@ -1,7 +1,6 @@
 //! Decides which namespaces move to a PartitionGroup, and describes those that wait.
 
 use coterie_core::serving::{self, DefaultRecords as _, Requester};
-use coterie_core::version;
 use coterie_crds::PartitionGroup;
 
 use crate::members::{HeldDefault, MembersView};
@@ -27,7 +26,7 @@ pub fn due<'a>(group: &'a PartitionGroup, view: &MembersView) -> Vec<&'a str> {
         let next = view.default_by_rule(namespace).or_else(|| serving::group_of(view, Requester::Cluster));
         next.is_some_and(|next| next == group.group_name())
     };
-    requested(group).filter(|_| has_moves(view)).filter(waits).collect()
+    requested(group).filter(waits).collect()
 }
 
 /// Returns the requested namespaces that have yet to arrive, if any has. The annotation keeps only those: a request that
@@ -37,11 +36,7 @@ pub fn remaining<'a>(group: &'a PartitionGroup, view: &MembersView, moved: &[&st
         moved.contains(namespace) || view.held_default(namespace).is_some_and(|name| name == group.group_name())
     };
     let (arrived, remaining): (Vec<_>, Vec<_>) = requested(group).partition(has_arrived);
-    (has_moves(view) && !arrived.is_empty()).then_some(remaining)
-}
-
-fn has_moves(view: &MembersView) -> bool {
-    view.machine_version() >= Some(version::NAMESPACE_MOVES)
+    (!arrived.is_empty()).then_some(remaining)
 }
 
 /// Describes the matching namespaces to which a rule gives another default than they have, if there are any.
@@ -51,16 +46,9 @@ pub(super) fn describe_waiting(view: &MembersView, matches: impl Fn(&HeldDefault
     let each: Vec<String> =
         waiting().map(|held| format!("{} keeps `{}`", held.namespace, held.partition_group)).collect();
 
-    let fix = if has_moves(view) {
-        format!(
-            "scale all its workloads with a sidecar to 0, copy its maps, and annotate the PartitionGroup of `{next_partition_group}` with `{}: {namespace}`",
-            names::MOVE_ANNOTATION
-        )
-    } else {
-        format!(
-            "below machine version {} it moves as soon as its last client sidecar stops, and its terms start afresh, so remove `default` from its rule until the Cluster is upgraded",
-            version::NAMESPACE_MOVES
-        )
-    };
+    let fix = format!(
+        "scale all its workloads with a sidecar to 0, copy its maps, and annotate the PartitionGroup of `{next_partition_group}` with `{}: {namespace}`",
+        names::MOVE_ANNOTATION
+    );
     Some(format!("a namespace keeps its former default partition group ({}): {fix}", condition::list_some(&each, ", ")))
 }

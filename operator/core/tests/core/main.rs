@@ -13,7 +13,6 @@ mod inject;
 mod maintenance;
 mod mesh;
 mod migration;
-mod older_sidecars;
 mod plan;
 mod progress;
 mod recovery;

@@ -42,7 +42,7 @@ fn deleted(mut group: PartitionGroup) -> PartitionGroup {
 fn report(groups: &[PartitionGroup]) -> MemberReport {
     let running = |name| fixtures::group(name, vec![partition(Some("orders-1"), 2)]);
     let mut report = fixtures::member_report(vec![running(SYSTEM)]);
-    report.machine_version = Some(version::TENANTS);
+    report.machine_version = Some(version::OLDEST_SERVED);
     for group in groups {
         let tenancy = rules::change(group, &view(&report)).unwrap();
         report.tenancies.extend(tenancy.map(|tenancy| (group.group_name().to_owned(), tenancy)));
@@ -94,10 +94,10 @@ fn a_group_without_rules_asks_nothing_of_old_members_and_reports_nothing_more() 
 
 #[test]
 fn members_that_are_too_old_for_the_rules_do_not_get_the_group() {
-    for machine_version in [None, Some(version::TENANTS - 1)] {
+    for machine_version in [None, Some(version::OLDEST_SERVED - 1)] {
         let old = MemberReport { machine_version, ..report(&[]) };
         assert!(matches!(decision(&web(), &old), Decision::WaitForRules(_)));
-        assert_reports(&status_at(&web(), &old, 0), "Ready", Reason::MembersTooOld, "maxMachineVersion");
+        assert_reports(&status_at(&web(), &old, 0), "Ready", Reason::MembersTooOld, "upgrade the Cluster");
     }
 }
 
@@ -408,7 +408,7 @@ fn report_with_holds() -> MemberReport {
         HeldDefault { namespace, partition_group, next_partition_group }
     });
     MemberReport {
-        machine_version: Some(version::NAMESPACE_MOVES),
+        machine_version: Some(version::OLDEST_SERVED),
         default_group: Some("raft".to_owned()),
         held_defaults: held.into(),
         ..report(&[web(), group("raft", json!({}))])

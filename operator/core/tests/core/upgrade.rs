@@ -29,7 +29,7 @@ struct Fleet {
 fn running(image: &str) -> ObservedState {
     let mut observed = fixtures::observed();
     observed.pods.values_mut().for_each(|pod| image.clone_into(&mut pod.sidecar_image));
-    observed
+    at_version(13, observed)
 }
 
 /// Returns a Cluster in the middle of a rollout.
@@ -217,16 +217,16 @@ fn a_cluster_whose_machine_version_has_risen_does_not_go_back_and_delays_no_othe
     for upgraded in [running("new"), broken("new")] {
         let mut fleet = Fleet::new(2, 2);
         for index in 0..2 {
-            assert_eq!(fleet.reconcile(index, &at_version(4, running("old"))), "Upgrading");
+            assert_eq!(fleet.reconcile(index, &at_version(14, running("old"))), "Upgrading");
         }
-        fleet.reconcile(1, &at_version(4, running("new")));
-        fleet.reconcile(0, &at_version(5, upgraded));
+        fleet.reconcile(1, &at_version(14, running("new")));
+        fleet.reconcile(0, &at_version(15, upgraded));
         fleet.settings.concurrent_upgrades_max = NonZeroUsize::MIN;
         fleet.install("old");
         assert_eq!(fleet.held(0).sidecar.image, "new");
-        assert_eq!(fleet.reconcile(0, &at_version(5, running("new"))), "UpgradePending");
-        assert!(json!(fleet.status(0).conditions).to_string().contains("the machine version has risen to 5"));
-        assert_eq!(fleet.reconcile(1, &at_version(4, running("new"))), "Upgrading");
+        assert_eq!(fleet.reconcile(0, &at_version(15, running("new"))), "UpgradePending");
+        assert!(json!(fleet.status(0).conditions).to_string().contains("the machine version has risen to 15"));
+        assert_eq!(fleet.reconcile(1, &at_version(14, running("new"))), "Upgrading");
     }
 }
 
@@ -234,27 +234,26 @@ fn a_cluster_whose_machine_version_has_risen_does_not_go_back_and_delays_no_othe
 fn a_cluster_that_was_created_after_the_upgrade_does_not_go_back_and_delays_no_other() {
     let mut fleet = Fleet::new(1, 1);
     fleet.assert_starts(0);
-    fleet.reconcile(0, &at_version(1, running("new")));
+    fleet.reconcile(0, &at_version(13, running("new")));
     fleet.create("a");
-    fleet.reconcile(1, &at_version(5, running("new")));
+    fleet.reconcile(1, &at_version(15, running("new")));
     fleet.install("old");
     fleet.settings.is_sidecar_pinned = true;
     for (image, reason) in [("new", "Upgrading"), ("old", "UpToDate")] {
-        assert_eq!(fleet.reconcile(0, &at_version(1, running(image))), reason);
-        assert_eq!(fleet.reconcile(1, &at_version(5, running("new"))), "UpgradePending");
-        assert!(json!(fleet.status(1).conditions).to_string().contains("above machine version 1"));
+        assert_eq!(fleet.reconcile(0, &at_version(13, running(image))), reason);
+        assert_eq!(fleet.reconcile(1, &at_version(15, running("new"))), "UpgradePending");
+        assert!(json!(fleet.status(1).conditions).to_string().contains("above machine version 13"));
     }
 }
 
 #[test]
-fn an_image_that_reports_no_machine_version_has_version_1() {
-    for (active, reason) in [(1, "Upgrading"), (2, "UpgradePending")] {
-        let mut fleet = Fleet::new(1, 1);
-        fleet.assert_starts(0);
-        fleet.reconcile(0, &at_version(active, running("new")));
-        fleet.install("old");
-        assert_eq!(fleet.reconcile(0, &at_version(active, running("new"))), reason);
-    }
+fn a_cluster_below_the_previous_release_keeps_its_image_and_delays_no_other() {
+    let mut fleet = Fleet::new(2, 1);
+    fleet.clusters[0].status.as_mut().unwrap().machine_version = None;
+    assert_eq!(fleet.reconcile(0, &at_version(12, running("old"))), "UpgradePending");
+    assert_eq!(fleet.held(0).sidecar.image, "old");
+    assert!(json!(fleet.status(0).conditions).to_string().contains("below 13; first upgrade all members"));
+    fleet.assert_starts(1);
 }
 
 #[test]
@@ -297,13 +296,13 @@ fn a_cluster_that_is_unready_for_lack_of_wrapped_probes_gets_its_turn() {
 #[test]
 fn a_limit_below_the_active_machine_version_counts_as_that_version_and_is_reported() {
     let mut fleet = Fleet::new(1, 1);
-    fleet.reconcile(0, &at_version(4, running("old")));
+    fleet.reconcile(0, &at_version(14, running("old")));
     for (limit, applied, warning) in
-        [(3, 4, "MachineVersionAboveLimit"), (4, 4, "NothingToSay"), (5, 5, "NothingToSay")]
+        [(13, 14, "MachineVersionAboveLimit"), (14, 14, "NothingToSay"), (15, 15, "NothingToSay")]
     {
         fleet.clusters[0].spec.sidecar.max_machine_version = Some(limit);
         assert_eq!(fleet.held(0).sidecar.max_machine_version, Some(applied));
-        fleet.reconcile(0, &at_version(4, running("old")));
+        fleet.reconcile(0, &at_version(14, running("old")));
         assert_eq!(condition(&fleet.status(0), "Warning").1, warning);
     }
 }
@@ -424,22 +423,22 @@ fn clients_of_another_image_are_counted_and_the_first_are_listed() {
 #[test]
 fn the_limit_of_the_machine_version_reaches_members_and_no_clients() {
     let spec = |version: i32| json!({"sidecar": {"maxMachineVersion": version}});
-    let cluster = validated(spec(4));
+    let cluster = validated(spec(13));
     let env = pod::template(&cluster)["spec"]["containers"][0]["env"].clone();
-    assert!(env.as_array().unwrap().contains(&json!({"name": "COTERIE_MAX_MACHINE_VERSION", "value": "4"})));
+    assert!(env.as_array().unwrap().contains(&json!({"name": "COTERIE_MAX_MACHINE_VERSION", "value": "13"})));
     let client = inject::patch(&cluster, "shop", &json!({"spec": {"containers": [{"name": "app"}]}}), &[]).unwrap();
     assert!(!json!(client).to_string().contains("COTERIE_MAX_MACHINE_VERSION"));
-    let error = validate(&fixtures::cluster(spec(0)), &fixtures::settings()).unwrap_err();
-    assert!(error.to_string().contains("spec.sidecar.maxMachineVersion is 0"), "{error}");
+    let error = validate(&fixtures::cluster(spec(12)), &fixtures::settings()).unwrap_err();
+    assert!(error.to_string().contains("spec.sidecar.maxMachineVersion is 12"), "{error}");
 }
 
 #[test]
 fn the_status_keeps_the_last_machine_version_that_was_reported() {
     let mut fleet = Fleet::new(1, 1);
-    assert_eq!(fleet.status(0).machine_version, None);
-    for observed in [at_version(4, running("old")), nothing()] {
+    assert_eq!(fleet.status(0).machine_version, Some(13));
+    for observed in [at_version(14, running("old")), nothing()] {
         fleet.reconcile(0, &observed);
-        assert_eq!(fleet.status(0).machine_version, Some(4));
+        assert_eq!(fleet.status(0).machine_version, Some(14));
     }
 }
 

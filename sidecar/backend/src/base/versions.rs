@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn a_cap_never_raises_the_supported_machine_version() {
-        assert_eq!(Versions::default().capped(1).machine, 1);
+        assert_eq!(Versions::default().capped(13).machine, 13);
         assert_eq!(Versions::default().capped(MACHINE_VERSION + 1), Versions::default());
     }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use coterie_core::command::{RegistryOp, ReplicaMove};
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::{MemberName, PartitionId, placement, version};
+use coterie_core::{MemberName, PartitionId, placement};
 use coterie_mutants::{Point, rarely};
 use coterie_replication::Partition;
 
@@ -51,8 +51,7 @@ impl ReplicaBalancer {
         let dead_after_ms = DEAD_SESSION_TIMEOUTS * context.config().session_timeout_ms;
         let is_dead =
             |name: &MemberName| self.down_since_ms.get(name).is_some_and(|since_ms| now_ms >= since_ms + dead_after_ms);
-        let cancellation = placement::next_cancellation(&view.registry, &is_dead)
-            .filter(|_| view.machine_version >= version::CANCELLED_MOVES);
+        let cancellation = placement::next_cancellation(&view.registry, &is_dead).filter(|_| view.is_serving());
         let cancels = cancellation.is_some();
 
         let is_late =

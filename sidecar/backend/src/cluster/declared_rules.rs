@@ -33,10 +33,10 @@ pub(crate) async fn set(
     }
 
     let before = context.cluster_view().view()?;
-    if tenancy == Tenancy::default() && before.machine_version < version::TENANTS {
+    if tenancy == Tenancy::default() && !before.is_serving() {
         return Ok(());
     }
-    version::require("a partition group with `clients` or a `quota`", version::TENANTS, before.machine_version)?;
+    before.check_serving()?;
 
     let write = |tenancy| {
         let op = RegistryOp::SetTenancy { partition_group: name.clone(), tenancy };
@@ -54,7 +54,7 @@ pub(crate) async fn set(
     for rule in immediate.clients.iter_mut().flatten() {
         rule.is_default &= !before.registry.would_leave_default(&rule.namespace, name);
     }
-    if immediate != uncontested && before.machine_version >= version::NAMESPACE_MOVES {
+    if immediate != uncontested {
         write(immediate).await?;
         super::namespace_moves::raise_terms(context, name, Deadline::for_request(context.env())).await?;
     }
@@ -171,11 +171,9 @@ pub(super) fn pending(context: &ClusterContext, view: &RegistryView, name: &Part
     }
 }
 
-/// Like [`pending`], except for a group that was in service before an upgrade. The upgrade would stop at a member that
-/// waited for its end.
+/// Like [`pending`], except for a client sidecar, which records no rules.
 fn awaited(context: &ClusterContext, view: &RegistryView, name: &PartitionGroupName) -> Option<String> {
-    let is_upgrading = view.machine_version < version::TENANTS && view.registry.partition_groups.contains_key(name);
-    pending(context, view, name).filter(|_| !is_upgrading && !context.is_client())
+    pending(context, view, name).filter(|_| !context.is_client())
 }
 
 /// Returns why this member is not ready, if the rules of its file are the cause.

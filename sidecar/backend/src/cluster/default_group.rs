@@ -13,7 +13,7 @@ use coterie_core::command::RegistryOp;
 use coterie_core::config::{Config, Security};
 use coterie_core::registry::ClusterRegistry;
 use coterie_core::routing::{self, FileDefault};
-use coterie_core::{ErrorCode, PartitionGroupName, Rejection, serving, validate, version};
+use coterie_core::{ErrorCode, PartitionGroupName, Rejection, serving, validate};
 
 use crate::base::deadline::Deadline;
 use crate::base::limits;
@@ -44,8 +44,7 @@ pub(super) async fn follow(context: ClusterContext) {
     let (mut known, mut is_refused) = (None, false);
     loop {
         let changed = context.cluster_view().wait_for(|view| {
-            let may_record =
-                view.machine_version >= version::DEFAULT_PARTITION_GROUP && initial(&context, &view.registry).is_some();
+            let may_record = view.is_serving() && initial(&context, &view.registry).is_some();
             (may_record && !is_refused) || view.registry.default_group != known
         });
         let view = changed.await;
@@ -85,7 +84,7 @@ pub(super) async fn pin(
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     let view = context.cluster_view().view()?;
-    if view.machine_version < version::DEFAULT_PARTITION_GROUP || view.registry.default_group.is_some() {
+    if !view.is_serving() || view.registry.default_group.is_some() {
         return Ok(());
     }
     let registry = super::registry::read_linearizable(context).await?;
@@ -120,7 +119,7 @@ pub(crate) async fn set(
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     let view = context.cluster_view().view()?;
-    version::require("setting the default partition group", version::DEFAULT_PARTITION_GROUP, view.machine_version)?;
+    view.check_serving()?;
     let file = from_config(context.config()).filter(|file| file.is_generated);
     let present = routing::resolve(&view.registry, file.as_ref(), None);
     // Without a record, any group may be some member's configured default, unless the operator configures all members.
@@ -140,7 +139,7 @@ pub(crate) async fn set(
 
     let former = routing::default_group(&view.registry, file.as_ref()).or(present.as_ref().ok());
     let is_change = former.is_some_and(|former| former != name) && !name.is_system();
-    if is_change && view.machine_version >= version::NAMESPACE_MOVES {
+    if is_change {
         validate::name("name", name.as_str())?;
         super::namespace_moves::raise_terms(context, name, deadline).await?;
     }

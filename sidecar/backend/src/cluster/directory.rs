@@ -1,7 +1,7 @@
 //! Encodes this member's cluster view for other sidecars.
 
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::{Revision, command, version};
+use coterie_core::{Revision, command};
 use coterie_proto::peer;
 use tonic::Status;
 
@@ -27,14 +27,9 @@ pub(crate) fn serve(
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {
-        let takes_changes = request.machine_version >= version::REGISTRY_CHANGES && has_changes(&view);
-        let base = takes_changes.then(|| context.0.sent_views.advance(Revision(request.known_revision), &view));
+        let base = has_changes(&view).then(|| context.0.sent_views.advance(Revision(request.known_revision), &view));
         let base = base.flatten().map(|base| RegistryView { registry: shown_to(viewer, &base.registry), ..*base });
         set_registry(&mut response, base.as_ref(), &shown_to(viewer, &view.registry));
-    }
-    if request.machine_version < view.machine_version {
-        // The caller stops at a version that it lacks. A member that is too old is refused in its hello.
-        response.machine_version = version::required_of_client(view.machine_version);
     }
     Ok(response)
 }
@@ -64,7 +59,7 @@ pub(super) fn set_registry(
 
 /// Returns whether a view can be followed by its changes: its revision identifies it on every member.
 pub(super) fn has_changes(view: &RegistryView) -> bool {
-    view.machine_version >= version::REGISTRY_CHANGES && view.leader_epoch.is_none()
+    view.is_serving() && view.leader_epoch.is_none()
 }
 
 pub(super) fn encode(registry: &ClusterRegistry) -> bytes::Bytes {

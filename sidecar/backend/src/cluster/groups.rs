@@ -4,7 +4,7 @@ use coterie_core::command::{RegistryOp, Reply};
 use coterie_core::config::{PartitionGroup, mode_label, protocol_label};
 use coterie_core::placement::{self, Candidate};
 use coterie_core::registry::PartitionGroupRecord;
-use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
+use coterie_core::{ErrorCode, PartitionGroupName, Rejection};
 
 use super::declared_rules;
 use crate::base::deadline::Deadline;
@@ -57,15 +57,15 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
         let candidates: Option<Vec<Candidate>> =
             group.members.iter().map(|member| view.registry.members.get(member).map(Candidate::from)).collect();
         let Some(candidates) = candidates else { continue };
-        // The default depends on the versions of all voters, which a new cluster learns as they register.
+        // The default of `min-in-sync` depends on the versions of all voters, which a new cluster learns as they register.
         let mut voters = context.config().management.iter().flat_map(|management| &management.members);
-        let is_new = view.machine_version == version::FIRST;
+        let is_new = !view.is_serving();
         if group.partitions.is_none() && is_new && !voters.all(|voter| view.registry.members.contains_key(voter)) {
             continue;
         }
         let supported = view.registry.members.values().map(|member| member.machine_version).min();
-        let supported = supported.unwrap_or(version::FIRST);
-        let count = group.partitions_to_create(supported);
+        let supported = supported.unwrap_or_default().max(view.machine_version);
+        let count = group.partitions_to_create();
         let partitions = match placement::place(count, group.replicas, &candidates) {
             Ok(partitions) => partitions,
             Err(rejection) => {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use coterie_core::command::{NameUsage, RegistryOp};
 use coterie_core::limits::PRIMITIVES_KEPT;
 use coterie_core::registry::{PrimitiveAddress, PrimitiveRecord};
-use coterie_core::{PartitionId, Primitive, PrimitiveKind, Rejection, Revision, routing, version};
+use coterie_core::{PartitionId, Primitive, PrimitiveKind, Rejection, Revision, routing};
 use coterie_replication::Partition;
 
 use crate::cluster::context::ClusterContext;
@@ -61,9 +61,7 @@ pub(super) async fn evict_unused(context: ClusterContext) {
 }
 
 async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl EvictionRequests) {
-    let is_crowded = |view: &RegistryView| {
-        view.machine_version >= version::UNUSED_NAMES && view.registry.primitives.live_count() > kept
-    };
+    let is_crowded = |view: &RegistryView| view.is_serving() && view.registry.primitives.live_count() > kept;
     let mut pause = PAUSE;
     loop {
         let view = views.wait_for(is_crowded).await;
@@ -183,8 +181,7 @@ pub(super) async fn record_used(context: ClusterContext) {
     let mut checked = BTreeMap::new();
     loop {
         context.ticker().next_multiple(PAUSE).await;
-        let registry_revision =
-            context.cluster_view().wait_for(|view| view.machine_version >= version::UNUSED_NAMES).await.revision;
+        let registry_revision = context.cluster_view().wait_for(RegistryView::is_serving).await.revision;
 
         let before = std::mem::take(&mut checked);
         for (id, partition) in context.partitions().all() {

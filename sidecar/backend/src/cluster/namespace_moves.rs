@@ -12,7 +12,7 @@ use coterie_core::command::listing::{ListItem, ListKind, ListQuery};
 use coterie_core::command::{Command, Query, QueryResult, RegistryOp, Reply};
 use coterie_core::limits::PAGE_ENTRIES_MAX;
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, QueueId, Rejection, routing, version};
+use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, QueueId, Rejection, routing};
 use coterie_replication::ReadKind;
 use futures_util::future::try_join_all;
 
@@ -30,7 +30,7 @@ pub(crate) async fn move_namespace(
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     let view = context.cluster_view().view()?;
-    version::require("moving a namespace", version::NAMESPACE_MOVES, view.machine_version)?;
+    view.check_serving()?;
     if namespace.is_empty() {
         return Err(invalid("namespace", "is empty; name the namespace to move"));
     }

@@ -51,6 +51,7 @@ impl Probes {
             return Err(format!("{}: {}", state.label(), state.reason()));
         }
         let view = self.context.cluster_view().view().map_err(|rejection| rejection.message)?;
+        view.check_serving().map_err(|rejection| rejection.message)?;
         if let Some(reason) = groups::awaited_restore(&self.context, &view) {
             return Err(reason.to_owned());
         }

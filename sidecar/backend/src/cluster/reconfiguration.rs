@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_core::command::RegistryOp;
 use coterie_core::registry::{ClusterRegistry, MemberRecord, PartitionRecord};
-use coterie_core::{MemberName, NodeId, PartitionId, version};
+use coterie_core::{MemberName, NodeId, PartitionId};
 use coterie_replication::{Membership, Partition, Target};
 
 use crate::base::limits;
@@ -83,7 +83,7 @@ async fn reconcile_voters(
     // After a recovery or a cancelled move the record is unconfirmed, and the leader reports the actual voters.
     let mut record = record_in(registry);
     let is_unconfirmed = record.take_if(|record| record.is_unconfirmed).is_some();
-    let can_cancel = context.cluster_view().view().is_ok_and(|view| view.machine_version >= version::CANCELLED_MOVES);
+    let can_cancel = context.cluster_view().view().is_ok_and(|view| view.is_serving());
     let membership = partition.membership();
     let change = if is_unconfirmed && can_cancel {
         // The report waits for no new data directory. The registry assigns those afterwards.

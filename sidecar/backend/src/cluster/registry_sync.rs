@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_core::registry::{ClusterRegistry, MemberRecord};
-use coterie_core::{MemberName, PartitionGroupName, PartitionId, Revision, command, version};
+use coterie_core::{MemberName, PartitionGroupName, PartitionId, Revision, command};
 use coterie_proto::peer;
 
 use super::cleanup::delete_unused_data;
@@ -233,9 +233,7 @@ fn decode(answer: &peer::RegistryResponse, own: Option<&RegistryView>) -> Result
     registry.restoring = answer.restoring;
     registry_changes::apply_tenants(&mut registry, &answer.tenants)?;
     registry_changes::apply_admission(&mut registry, &answer.admission)?;
-    if answer.machine_version >= version::REGISTRY_CHANGES {
-        registry.separate_clients();
-    }
+    registry.separate_clients();
     Ok(registry)
 }
 

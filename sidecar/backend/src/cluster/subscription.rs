@@ -1,10 +1,9 @@
 //! Keeps the cluster view of a client sidecar current. It subscribes to the topology at one member, and moves to the
-//! next when that one is silent or stale. With a capped machine version, or with older members, it sends hellos and polls,
-//! as a member does.
+//! next when that one is silent or stale.
 
 use std::time::Duration;
 
-use coterie_core::{MemberName, version};
+use coterie_core::MemberName;
 use coterie_proto::peer;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Status, Streaming};
@@ -14,7 +13,6 @@ use crate::base::limits;
 use crate::base::state::SidecarState;
 use crate::cluster::context::ClusterContext;
 use crate::membership::peer_monitor::ReachabilityReport;
-use crate::routing::cluster_view::RegistryView;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(limits::REGISTRY_POLL_MS);
 /// How often the stay at a stale member grows.
@@ -23,11 +21,9 @@ const STAYS_MAX: u32 = 4;
 struct Subscription {
     context: ClusterContext,
     other_fork_since_ms: Option<u64>,
-    /// Whether the last member that answered has no subscriptions.
-    is_polling: bool,
     /// The members that were left as stale since the last current topology.
     stale_members: u32,
-    /// When the last subscription ended, or the last poll.
+    /// When the last subscription ended.
     informed: Instant,
     /// The leaders and the reachable members of the last topology.
     roles: Option<(Vec<peer::Leading>, Vec<String>)>,
@@ -38,7 +34,6 @@ pub(super) async fn run(context: ClusterContext) {
     let mut subscription = Subscription {
         context: context.clone(),
         other_fork_since_ms: None,
-        is_polling: false,
         stale_members: 0,
         informed: Instant::now(),
         roles: None,
@@ -47,9 +42,6 @@ pub(super) async fn run(context: ClusterContext) {
     let (mut turn, is_backwards) = (context.run() as u16 as usize, context.run() & (1 << 16) != 0);
     while !context.is_refused() {
         let mut members = context.peers().members();
-        if members.iter().any(|member| context.is_up(member)) && subscription.is_polling {
-            members.retain(|member| context.is_up(member));
-        }
         if is_backwards {
             members.reverse();
         }
@@ -64,14 +56,14 @@ pub(super) async fn run(context: ClusterContext) {
         let spread = context.peers().spread();
         // The topology ends the other retries, so even the largest fleet does not wait long for it.
         let period = spread.period().min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
-        if subscription.is_polling || uninformed > Duration::from_millis(limits::REACHABLE_MS) + period {
+        if uninformed > Duration::from_millis(limits::REACHABLE_MS) + period {
             set_report(&context, None);
             *context.diagnosis() = peer::Diagnosis::default();
         }
         // The backoff grows with the outage, and is that of a round over all members.
         let round = (uninformed / 2).min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
         let pause = (round / members.len().max(1) as u32).max(Duration::from_millis(limits::BACKOFF_MS_MIN));
-        sleep(if subscription.is_polling { POLL_INTERVAL } else { spread.slot_within(period, pause) }).await;
+        sleep(spread.slot_within(period, pause)).await;
     }
 }
 
@@ -91,28 +83,16 @@ fn lags(context: &ClusterContext, theirs: &peer::RegistryResponse) -> bool {
 }
 
 impl Subscription {
-    /// Follows a member for as long as it is of use, or polls it once.
+    /// Follows a member for as long as it is of use.
     async fn ask(&mut self, member: &MemberName) -> Result<(), String> {
         let (monitor, peers) = (self.context.peer_monitor(), self.context.peers());
-        match self.is_polling {
-            true => monitor.send_hellos(peers).await,
-            false => monitor.send_hello(peers.clone(), member.clone()).await,
-        }
+        monitor.send_hello(peers.clone(), member.clone()).await;
         if !monitor.has_heard_from(member) {
             return Err("it has not answered the hello".to_owned());
         }
 
         let result = match self.open(member).await {
-            Ok(topologies) => {
-                self.is_polling = false;
-                self.follow(member, topologies).await
-            }
-            Err(status) if status.code() == Code::Unimplemented => {
-                if !std::mem::replace(&mut self.is_polling, true) {
-                    monitor.send_hellos(peers).await;
-                }
-                registry_sync::poll_peer(&self.context, member, &mut self.other_fork_since_ms).await
-            }
+            Ok(topologies) => self.follow(member, topologies).await,
             Err(status) if status.code() == Code::PermissionDenied && self.context.cluster_view().view().is_err() => {
                 let reason = status.message().to_owned();
                 self.context.set_waiting(SidecarState::WaitingForManagementGroup { reason: reason.clone() });
@@ -125,9 +105,6 @@ impl Subscription {
     }
 
     async fn open(&self, member: &MemberName) -> Result<Streaming<peer::Topology>, Status> {
-        if self.context.versions().machine < version::SUBSCRIBING_CLIENTS {
-            return Err(Status::unimplemented("this sidecar's machine version is capped"));
-        }
         let mut client = self.context.peers().client(member).map_err(|it| Status::unavailable(it.message))?;
         let call = client.subscribe(peer::SubscribeRequest {
             member: self.context.name().0.clone(),
@@ -187,13 +164,6 @@ impl Subscription {
             return Err(reason);
         }
 
-        // A polled view may be newer than this one. Its primitives would never be updated.
-        if let Some(polled) = context.cluster_view().view().ok().filter(|view| !view.is_partial) {
-            let mut registry = directory::for_clients(&polled.registry);
-            let own = polled.registry.clients.get(context.name());
-            registry.clients.extend(own.map(|record| (record.name.clone(), record.clone())));
-            context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
-        }
         context.peers().spread().set_period_ms(spread_ms);
         *context.diagnosis() = diagnosis.unwrap_or_default();
         if self.roles.replace((leading, reachable.clone())).is_some_and(|before| Some(before) != self.roles) {

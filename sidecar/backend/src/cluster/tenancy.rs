@@ -98,8 +98,7 @@ pub(super) fn remaining_ms(context: &ClusterContext) -> u64 {
     context.0.rules_valid_until_ms.load(Ordering::Acquire).saturating_sub(now_ms)
 }
 
-/// Adds the identity in a client sidecar's certificate to its registrations. The sidecar itself could claim any, and
-/// one of an earlier release knows none.
+/// Adds the identity in a client sidecar's certificate to its registrations. The sidecar itself could claim any.
 pub(crate) fn identify_registrations(
     context: &ClusterContext,
     identity: Option<&ClientIdentity>,
@@ -108,10 +107,10 @@ pub(crate) fn identify_registrations(
     let is_for_registry = request.partition.as_ref().is_some_and(|it| it.group == PartitionGroupName::SYSTEM);
     let Some(identity) = identity.filter(|_| is_for_registry) else { return Ok(()) };
     let view = current_view(context)?;
-    if view.machine_version < version::TENANTS {
+    if !view.is_serving() {
         // A new cluster is about to raise its version. A sidecar that it recorded before, without an identity, would
         // keep every namespace on the cluster's default.
-        let will_rise = view.registry.sidecars().all(|sidecar| sidecar.machine_version >= version::TENANTS);
+        let will_rise = view.registry.sidecars().all(|sidecar| sidecar.machine_version >= version::OLDEST_SERVED);
         let reason = declared_rules::unready_reason(context, &view).filter(|_| will_rise);
         return reason.map_or(Ok(()), |reason| Err(Rejection::new(ErrorCode::NoQuorum, reason)));
     }

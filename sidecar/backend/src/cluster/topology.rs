@@ -13,7 +13,7 @@ use std::time::Duration;
 use coterie_core::registry::ClusterRegistry;
 use coterie_core::tenancy::Access;
 use coterie_core::timeline::Timeline;
-use coterie_core::{MemberName, PartitionId, version};
+use coterie_core::{MemberName, PartitionId};
 use coterie_proto::peer;
 use futures_util::Stream;
 use tokio::sync::{Notify, watch};
@@ -24,9 +24,6 @@ use super::tenancy::{self, Viewer};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::routing::cluster_view::RegistryView;
-
-/// The last machine version whose subscribers do not name it.
-const UNNAMED_MACHINE_VERSION: u32 = 12;
 
 /// The current topology and its subscribers. Cheap to clone.
 #[derive(Clone, Default)]
@@ -119,29 +116,26 @@ impl TopologyPublisher {
                 && view.registry.held_defaults == checked.registry.held_defaults
                 && view.registry.admission == checked.registry.admission
         });
-        let (view, _) = current.ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
-        version::require("a subscription", version::CLIENT_FLEETS, view.machine_version)
-            .map_err(|rejection| Status::unimplemented(rejection.message))?;
+        current.ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
 
         let name = MemberName(request.member);
-        let machine_version = Some(request.machine_version).filter(|it| *it > 0).unwrap_or(UNNAMED_MACHINE_VERSION);
         let mut changes = state.subscribers.entry(name.clone()).or_default().subscribe();
         changes.mark_changed();
-        let subscriber = Subscriber { publisher: self.clone(), viewer, name, machine_version, changes: Some(changes) };
+        let subscriber = Subscriber { publisher: self.clone(), viewer, name, changes: Some(changes) };
         Ok(futures_util::stream::unfold(subscriber, |mut subscriber| async {
             subscriber.changes.as_mut()?.changed().await.ok()?;
             Some((subscriber.publisher.encode(&subscriber)?, subscriber))
         }))
     }
 
-    fn encode(&self, Subscriber { viewer, name, machine_version, .. }: &Subscriber) -> Option<peer::Topology> {
+    fn encode(&self, Subscriber { viewer, name, .. }: &Subscriber) -> Option<peer::Topology> {
         let state = self.lock();
         let (view, topology) = state.current.as_ref()?;
         let mut registry = directory::shown_to(viewer, &topology.registry);
 
-        // A record from before machine version 11 has no identity. A sidecar that misses its record registers again.
+        // A record from before the cluster served has no identity. A sidecar that misses its record registers again.
         let lacks_identity = matches!(viewer, Viewer::Client(Some(_)))
-            && view.machine_version >= version::TENANTS
+            && view.is_serving()
             && !view.registry.client_identities.contains_key(name);
         let own = view.registry.clients.get(name).filter(|_| !lacks_identity);
         registry.clients.extend(own.map(|record| (name.clone(), record.clone())));
@@ -154,9 +148,6 @@ impl TopologyPublisher {
         }
 
         let mut response = peer::RegistryResponse { revision: view.revision.0, ..topology.view.clone() };
-        // A subscriber stops at a version that it lacks, so an older one that is accepted is told its own.
-        response.machine_version =
-            response.machine_version.min(*machine_version).max(version::required_of_client(response.machine_version));
         directory::set_registry(&mut response, None, &registry);
         Some(peer::Topology {
             view: Some(response),
@@ -203,7 +194,6 @@ struct Subscriber {
     publisher: TopologyPublisher,
     viewer: Viewer,
     name: MemberName,
-    machine_version: u32,
     changes: Option<watch::Receiver<()>>,
 }
 

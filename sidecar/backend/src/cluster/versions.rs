@@ -62,12 +62,12 @@ async fn raise(context: &ClusterContext, partition: &Partition) {
 pub(crate) fn expected(context: &ClusterContext, view: &RegistryView) -> u32 {
     // Without a newer version to get, a probe need not visit every client sidecar.
     let management = context.management_replica().filter(|_| view.machine_version < context.versions().machine);
-    management.map_or(version::FIRST, |management| cluster_wide(context, view, &management)).max(view.machine_version)
+    management.map_or(0, |management| cluster_wide(context, view, &management)).max(view.machine_version)
 }
 
 /// Returns whether this member and all registered sidecars support a version.
 pub(super) fn may_reach(context: &ClusterContext, view: &RegistryView, version: u32) -> bool {
-    let supported = lowest_registered(&view.registry);
+    let supported = lowest_registered(&view.registry, |name| context.is_up(name));
     context.versions().machine >= version && supported.is_none_or(|supported| supported >= version)
 }
 
@@ -79,20 +79,22 @@ fn cluster_wide(context: &ClusterContext, view: &RegistryView, management: &Part
     }
     let membership = management.membership();
     let voters: Vec<&MemberName> = membership.replicas.values().map(|replica| &replica.member).collect();
-    supported_by_all(&view.registry, &voters).min(known)
+    supported_by_all(&view.registry, &voters, |name| context.is_up(name)).min(known)
 }
 
-/// Returns the newest version that all relevant members support, or the first version until all `voters` are
-/// registered. Persistent members are never unregistered, so that condition stays true once it holds.
-fn supported_by_all(registry: &ClusterRegistry, voters: &[&MemberName]) -> u32 {
+/// Returns the newest version that all relevant members support, or 0 until all `voters` are registered. Persistent
+/// members are never unregistered, so that condition stays true once it holds.
+fn supported_by_all(registry: &ClusterRegistry, voters: &[&MemberName], is_up: impl Fn(&MemberName) -> bool) -> u32 {
     if !voters.iter().all(|voter| registry.members.contains_key(*voter)) {
-        return version::FIRST;
+        return 0;
     }
-    lowest_registered(registry).unwrap_or(version::FIRST)
+    lowest_registered(registry, is_up).unwrap_or_default()
 }
 
-fn lowest_registered(registry: &ClusterRegistry) -> Option<u32> {
-    let counted = registry.sidecars().filter(|member| registry.is_active(member));
+/// An outdated record counts while its sidecar is up, because that one is about to register with its real version.
+fn lowest_registered(registry: &ClusterRegistry, is_up: impl Fn(&MemberName) -> bool) -> Option<u32> {
+    let active = registry.sidecars().filter(|member| registry.is_active(member));
+    let counted = active.filter(|member| member.machine_version >= version::OLDEST_SERVED || is_up(&member.name));
     counted.map(|member| member.machine_version).min()
 }
 
@@ -137,14 +139,22 @@ mod tests {
         };
         let voters: Vec<_> = names.iter().collect();
         let mut registry = ClusterRegistry::default();
-        registry.members.insert(names[0].clone(), record(&names[0], 2));
-        assert_eq!(supported_by_all(&registry, &voters), version::FIRST, "nothing is known of b");
-        assert_eq!(supported_by_all(&registry, &voters[..1]), 2);
-        registry.members.insert(names[1].clone(), record(&names[1], 1));
-        assert_eq!(supported_by_all(&registry, &voters), 1);
+        let all_up = |_: &MemberName| true;
+        registry.members.insert(names[0].clone(), record(&names[0], 14));
+        assert_eq!(supported_by_all(&registry, &voters, all_up), 0, "nothing is known of b");
+        assert_eq!(supported_by_all(&registry, &voters[..1], all_up), 14);
+        registry.members.insert(names[1].clone(), record(&names[1], 12));
+        assert_eq!(supported_by_all(&registry, &voters, all_up), 12);
+        assert_eq!(supported_by_all(&registry, &voters, |_| false), 14, "b can only return with a newer release");
+        registry.members.insert(names[1].clone(), record(&names[1], 13));
+        assert_eq!(supported_by_all(&registry, &voters, |_| false), 13);
         registry.members.get_mut(&names[1]).expect("it was inserted").is_retired = true;
-        assert_eq!(supported_by_all(&registry, &voters), 2, "a retired member without replicas may be gone for good");
-        registry.members.insert(names[1].clone(), record(&names[1], 3));
-        assert_eq!(supported_by_all(&registry, &voters), 2);
+        assert_eq!(
+            supported_by_all(&registry, &voters, all_up),
+            14,
+            "a retired member without replicas may be gone for good"
+        );
+        registry.members.insert(names[1].clone(), record(&names[1], 15));
+        assert_eq!(supported_by_all(&registry, &voters, all_up), 14);
     }
 }

@@ -504,14 +504,18 @@ impl PeerMonitor {
         forgotten.map_err(|error| Rejection::new(ErrorCode::Internal, format!("forget the former cluster: {error}")))
     }
 
-    /// Refuses a peer whose binary lacks the active machine version of a local replica.
+    /// Refuses a peer whose binary is older than the previous release, or lacks the machine version of a local replica.
     fn check_version(&self, from: &peer::Identity) -> Result<(), Rejection> {
+        let (name, known) = (&from.member, from.machine_version);
+        if known < version::OLDEST_SERVED {
+            // After `not_in_this_version` the peer would stop serving, so one upgraded member would end an older cluster.
+            let message = format!("`{name}` runs a release that is too old: {}", version::STEP_FROM_OLDER);
+            return Err(Rejection::new(ErrorCode::InvalidArgument, message));
+        }
+
         let replicas = self.0.own.partitions.all();
-        let active = replicas.iter().map(|(_, replica)| replica.machine_version()).max().unwrap_or(version::FIRST);
-        // A peer that reports no version supports the first one.
-        let known = from.machine_version.max(version::FIRST);
-        let active = if from.voter { active } else { version::required_of_client(active) };
-        if known >= active { Ok(()) } else { Err(version::member_too_old(&from.member, known, active)) }
+        let active = replicas.iter().map(|(_, replica)| replica.machine_version()).max().unwrap_or_default();
+        if known >= active { Ok(()) } else { Err(version::member_too_old(name, known, active)) }
     }
 
     /// Returns what a peer has acknowledged to the leaders on this member.

@@ -10,13 +10,16 @@ use std::time::Duration;
 
 use coterie_core::registry::ClusterRegistry;
 use coterie_core::timeline::Timeline;
-use coterie_core::{ErrorCode, MemberName, PartitionGroupName, PartitionId, Rejection, Revision};
+use coterie_core::{ErrorCode, MemberName, PartitionGroupName, PartitionId, Rejection, Revision, version};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::base::leader_epoch::LeaderEpoch;
 use crate::base::limits;
 use crate::base::lineage::Lineage;
+
+/// How many sidecars an error names.
+const NAMED_SIDECARS_MAX: usize = 10;
 
 /// The registry at one revision.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +43,34 @@ impl RegistryView {
     /// Returns a value that changes when the registry may have lost records that nobody deleted.
     pub(crate) fn history(&self) -> (u64, Timeline) {
         (self.registry.unknown_generations, Timeline::of(self.revision))
+    }
+
+    /// Returns whether the machine version has risen far enough to serve applications.
+    pub fn is_serving(&self) -> bool {
+        self.machine_version >= version::OLDEST_SERVED
+    }
+
+    /// Checks that the cluster [is serving](Self::is_serving).
+    ///
+    /// # Errors
+    /// `no_quorum`, with the sidecars that the raise may be waiting for.
+    pub(crate) fn check_serving(&self) -> Result<(), Rejection> {
+        if self.is_serving() {
+            return Ok(());
+        }
+
+        let older = self.registry.sidecars().filter(|sidecar| sidecar.machine_version < version::OLDEST_SERVED);
+        let names: Vec<_> = older.take(NAMED_SIDECARS_MAX).map(|sidecar| sidecar.name.as_str()).collect();
+        let cause = match names.is_empty() {
+            true => "it rises once all voters have registered".to_owned(),
+            false => format!("start {} with this release, and unset COTERIE_MAX_MACHINE_VERSION", names.join(", ")),
+        };
+        let message = format!(
+            "the machine version is {}, and applications need {}: {cause}; nothing was applied",
+            self.machine_version,
+            version::OLDEST_SERVED
+        );
+        Err(Rejection::new(ErrorCode::NoQuorum, message))
     }
 
     /// Returns whether the cluster has no partition group, and was never restored.

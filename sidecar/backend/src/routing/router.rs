@@ -12,9 +12,7 @@ use coterie_core::command::{Command, Envelope, Query, RegistryOp, Reply};
 use coterie_core::machine::{Machine, Ownership};
 use coterie_core::placement::zone;
 use coterie_core::routing::primitive_of_command;
-use coterie_core::{
-    ErrorCode, EventId, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
-};
+use coterie_core::{ErrorCode, EventId, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision};
 use coterie_env::{Env, OpaqueArc};
 use coterie_mutants::{Point, rarely};
 use coterie_replication::ReadKind;
@@ -126,6 +124,7 @@ impl Router {
     /// Returns the partition groups that hold primitives, each with its number of partitions.
     pub fn partition_groups(&self) -> Result<Vec<(PartitionGroupName, u32)>, Rejection> {
         let view = self.0.cluster_view.view()?;
+        view.check_serving()?;
         let groups = view.registry.partition_groups.iter();
         Ok(groups.map(|(name, group)| (name.clone(), group.partitions.len().try_into().unwrap_or(u32::MAX))).collect())
     }
@@ -137,9 +136,9 @@ impl Router {
         own.map(|record| zone::outermost(&record.zone).to_owned()).unwrap_or_default()
     }
 
-    /// Returns the management group's active machine version. Other partitions may briefly lag behind it.
+    /// Returns the management group's active machine version. It is 0 while this sidecar has no view.
     pub fn machine_version(&self) -> u32 {
-        self.0.cluster_view.view().map_or(version::FIRST, |view| view.machine_version)
+        self.0.cluster_view.view().map_or(0, |view| view.machine_version)
     }
 
     /// Returns a new request ID.

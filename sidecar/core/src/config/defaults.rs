@@ -3,8 +3,6 @@
 /// The number of partitions of a new partition group that names none, also for the groups of profiles. One partition
 /// makes the largest batches, and so needs the least CPU (docs/design/placement.md).
 pub const PARTITIONS_DEFAULT: u32 = 1;
-/// The number that sidecars before machine version 5 expect of such a group. With any other they are not ready.
-pub const V4_PARTITIONS_DEFAULT: u32 = 3;
 /// The partition group that the profile `consensus` creates (S124).
 pub const CONSENSUS_GROUP: &str = "raft";
 /// The partition group that the profile `data-grid` creates (S126).

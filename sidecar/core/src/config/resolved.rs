@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::address::Address;
 use super::builder::{self, Timing};
 use super::collector::Collector;
-use super::defaults::{PARTITIONS_DEFAULT, V4_PARTITIONS_DEFAULT};
+use super::defaults::PARTITIONS_DEFAULT;
 use super::error::Problem;
 use crate::ids::{MemberName, PartitionGroupName};
 use crate::registry::{MemberKind, Protocol};
@@ -143,13 +143,9 @@ pub struct PartitionGroup {
 }
 
 impl PartitionGroup {
-    /// Returns the number of partitions to create, in a cluster whose members all support `machine_version`.
-    pub fn partitions_to_create(&self, machine_version: u32) -> u32 {
-        self.partitions.unwrap_or(if machine_version >= version::SINGLE_PARTITIONS {
-            PARTITIONS_DEFAULT
-        } else {
-            V4_PARTITIONS_DEFAULT
-        })
+    /// Returns the number of partitions to create.
+    pub fn partitions_to_create(&self) -> u32 {
+        self.partitions.unwrap_or(PARTITIONS_DEFAULT)
     }
 
     /// Returns the `min_in_sync` of a new group, in a cluster whose members all support `machine_version`.

@@ -75,8 +75,9 @@ impl Machine {
         }
         match self.role {
             Role::Management if !is_on(Mutant::RaiseEarly) => {
-                let counted = self.registry.sidecars().filter(|member| self.registry.is_active(member));
-                counted.into_iter().try_for_each(|member| check_member(member, to))
+                let active = self.registry.sidecars().filter(|member| self.registry.is_active(member));
+                let mut counted = active.filter(|member| version::counts_for_raise(member.machine_version, to));
+                counted.try_for_each(|member| check_member(member, to))
             }
             Role::Management | Role::Primitives => Ok(()),
         }

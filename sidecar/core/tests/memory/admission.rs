@@ -120,15 +120,15 @@ fn far_above_quota(mut t: Tenant) -> Tenant {
 }
 
 #[test]
-fn every_copy_of_a_task_counts_while_a_member_may_be_of_an_earlier_release() {
+fn every_copy_of_a_task_counts_until_old_data_is_raised() {
     const VALUE_BYTES: u64 = 100_000;
-    let mut t = Tenant::at_version(version::SHARED_VALUES - 1, 0, 16);
+    let mut t = Tenant::at_version(version::OLDEST_SERVED - 1, 0, 16);
     (0..20).for_each(|_| assert!(send!(t.group(t.join(0)))));
     let task = Submission { to: Addressee::Everyone, value: vec![7; VALUE_BYTES as usize].into(), ..t.submission() };
     assert!(t.queue(QueueOp::Submit(task)));
     assert_eq!(t.measure().used.bytes / VALUE_BYTES, 20);
 
-    assert!(t.send(Command::RaiseVersion(version::SHARED_VALUES)));
+    assert!(t.send(Command::RaiseVersion(version::OLDEST_SERVED)));
     assert_eq!(t.measure().used.bytes / VALUE_BYTES, 1);
 }
 

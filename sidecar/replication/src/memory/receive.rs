@@ -81,7 +81,7 @@ impl MemoryEngine {
         if is_full {
             tokio::task::yield_now().await;
         }
-        Ok(encode_response(*generation, &response, &replica.meter.free_space(0).for_version(replica.version())))
+        Ok(encode_response(*generation, &response, &replica.meter.free_space(0)))
     }
 
     /// Receives a state transfer, and responds once the state is installed.

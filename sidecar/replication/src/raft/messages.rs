@@ -181,7 +181,7 @@ impl RaftEngine {
     /// Encodes the response to an append, with this replica's free space. The report assumes the largest command, so
     /// that a replica that gets leadership for its free space does not pass it on at once.
     fn encode_append_response(&self, response: impl Serialize) -> Bytes {
-        let free_space = self.replica.meter.free_space(REQUEST_BYTES_MAX).for_version(self.replica.version());
+        let free_space = self.replica.meter.free_space(REQUEST_BYTES_MAX);
         codec::encode_message(self.generation, &WithFreeSpace { response, free_space })
     }
 

@@ -15,7 +15,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use coterie_core::{MemberName, NodeId, version};
+use coterie_core::{MemberName, NodeId};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
@@ -68,7 +68,7 @@ pub(super) struct ReadIndexRequest {
 impl RaftEngine {
     /// Waits for a round that starts after this call, and returns its result.
     pub(super) async fn next_read_round(&self) -> Option<ConfirmedIndex> {
-        if self.replica.version() < version::FOLLOWER_READS || !self.leadership.borrow().has_quorum {
+        if !self.leadership.borrow().has_quorum {
             return None;
         }
         let ReadRounds { started, needed, wanted, finished } = &self.read_rounds;

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use crate::common::*;
-use coterie_core::command::{Command, Query};
-use coterie_core::{Revision, version};
+use coterie_core::Revision;
+use coterie_core::command::Query;
 use coterie_replication::ReadKind;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns a cluster at this machine version, its leader, and its followers.
-async fn at_version(replicas: u64, version: u32) -> (Cluster, u64, Vec<u64>) {
+/// Returns a cluster, its leader, and its followers.
+async fn with_roles(replicas: u64) -> (Cluster, u64, Vec<u64>) {
     let cluster = Cluster::formed(replicas).await;
-    let (raised, _) = cluster.commit(Command::RaiseVersion(version)).await;
+    let (first, _) = cluster.commit(create("first")).await;
     for node in cluster.nodes() {
-        cluster.applied(node, raised).await;
+        cluster.applied(node, first).await;
     }
     let leader = cluster.leader().await;
     let followers = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
@@ -28,7 +28,7 @@ async fn read_as_follower(cluster: &Cluster, node: u64) -> Option<Revision> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_a_write_that_was_just_acknowledged() {
     for replicas in [3, 5] {
-        let (cluster, _, followers) = at_version(replicas, version::FOLLOWER_READS).await;
+        let (cluster, _, followers) = with_roles(replicas).await;
         // A follower may leave any read to the leader, as it does on a busy machine.
         within(async {
             let (mut writes, mut served) = (0, 0);
@@ -47,7 +47,7 @@ async fn a_follower_reads_a_write_that_was_just_acknowledged() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_and_one_follower_of_five_serve_no_read() {
-    let (cluster, leader, followers) = at_version(5, version::FOLLOWER_READS).await;
+    let (cluster, leader, followers) = with_roles(5).await;
     followers[1..].iter().for_each(|node| cluster.cut(*node));
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
     cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap_err();
@@ -55,15 +55,8 @@ async fn a_leader_and_one_follower_of_five_serve_no_read() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_is_cut_off_serves_no_read() {
-    let (cluster, _, followers) = at_version(3, version::FOLLOWER_READS).await;
+    let (cluster, _, followers) = with_roles(3).await;
     cluster.cut(followers[0]);
     cluster.commit(create("a")).await;
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_leader_serves_reads_while_older_releases_may_be_members() {
-    let (cluster, leader, followers) = at_version(3, version::FOLLOWER_READS - 1).await;
-    assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
-    cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap();
 }

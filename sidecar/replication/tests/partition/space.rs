@@ -292,7 +292,7 @@ async fn a_member_at_its_memory_limit_rejects_values_but_coordinates_even_after_
 #[tokio::test(start_paused = true)]
 async fn one_follower_at_its_memory_limit_stops_growth() {
     let mut cluster = Cluster::formed(3).await;
-    let (raised, _) = cluster.commit(Command::RaiseVersion(version::WRITE_CLASSES)).await;
+    let (raised, _) = cluster.commit(Command::RaiseVersion(version::OLDEST_SERVED)).await;
     let follower = cluster.leader().await % 3 + 1;
     cluster.restart_with_memory(follower, MEMORY_LIMIT_BYTES).await;
     cluster.applied(follower, raised).await;
@@ -309,7 +309,7 @@ async fn one_backup_at_its_memory_limit_stops_growth() {
     cluster.start(3);
     cluster.until_in_sync(&[1, 2, 3]).await;
     let primary = cluster.replica(cluster.primary().await);
-    apply(&primary, Command::RaiseVersion(version::WRITE_CLASSES)).await;
+    apply(&primary, Command::RaiseVersion(version::OLDEST_SERVED)).await;
     let (_, reason) = fill(&primary, VALUE_BYTES).await;
     assert!(reason.contains("member-3") && reason.contains("memory limit"), "{reason}");
     serves_and_recovers(&primary).await;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::common::*;
 use coterie_core::command::Command;
-use coterie_core::version;
 use coterie_core::version::MACHINE_VERSION;
 use coterie_replication::Error;
 
@@ -50,7 +49,7 @@ async fn a_replica_stops_at_an_unsupported_version_and_resumes_with_a_newer_rele
     let old = cluster.replica(3);
     assert_eq!(old.unreadable_reason(), Some(unreadable_message()));
     assert_eq!(old.failure(), None, "it is no failure");
-    assert_eq!(old.machine_version(), version::FIRST);
+    assert_eq!(old.machine_version(), 1);
     assert!(!groups(&old).contains(&"c".to_owned()), "nothing is applied from there on");
     cluster.commit(create("d")).await;
 

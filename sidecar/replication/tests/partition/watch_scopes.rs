@@ -180,7 +180,7 @@ async fn thousands_of_followers_learn_the_last_of_many_elections_from_one_view_w
 #[tokio::test(start_paused = true)]
 async fn a_move_of_shards_reaches_only_their_watchers_and_each_owner_gets_its_own_part() {
     let cluster = Cluster::formed(1).await;
-    cluster.commit(Command::RaiseVersion(version::SHARDS)).await;
+    cluster.commit(Command::RaiseVersion(version::OLDEST_SERVED)).await;
     let members: Vec<_> = pods(&cluster, 4).await.into_iter().map(|(id, _)| id).collect();
     for (member, max) in members.iter().copied().zip([6, 4, 2, 0]) {
         let op = GroupOp::Shards(ShardOp::Take { member, count: 6, max: Some(max), rebalance_delay_ms: None });

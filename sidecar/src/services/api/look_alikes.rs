@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_core::command::{NameUsage, Query, QueryResult};
 use coterie_core::registry::{ClusterRegistry, PrimitiveAddress};
-use coterie_core::{PartitionGroupName, PartitionId, Primitive, PrimitiveKind, names, version};
+use coterie_core::{PartitionGroupName, PartitionId, Primitive, PrimitiveKind, names};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 use futures_util::future::join_all;
@@ -102,10 +102,7 @@ async fn ask_partitions(
         for (index, _) in (1..).zip(&record.partitions) {
             let partition = PartitionId { group: group.clone(), index };
             reads.push(async move {
-                let read = match router.machine_version() >= version::UNUSED_NAMES {
-                    true => router.read(&partition, query.clone(), ReadKind::Stale, deadline).await,
-                    false => router.read_locally(&partition, query)?,
-                };
+                let read = router.read(&partition, query.clone(), ReadKind::Stale, deadline).await;
                 Some((partition.group, read.ok()?.answer))
             });
         }

@@ -16,13 +16,10 @@ async fn a_sidecar_without_a_replica_is_sent_only_the_tasks_of_its_own_consumers
     let address = sidecar.node.context().config().local.address.clone().unwrap();
     let mut member = PeerClient::connect(format!("http://{address}")).await.unwrap();
     let mut watches = Vec::new();
-    // The first release names no watcher, and no release reads the details that this consumer asks for.
-    for (watcher, reads_details, gets_task) in
-        [("one", true, true), ("another", true, false), ("", true, true), ("one", false, false)]
-    {
+    for (watcher, gets_task) in [("one", true), ("another", false)] {
         let partition = Some(peer::Partition { group: "raft".into(), index: partition_of("group", "crew", 3) });
         let (key, watcher) = ("queue/crew/mail".to_owned(), watcher.to_owned());
-        let request = peer::WatchRequest { partition, key, watcher, reads_details, ..Default::default() };
+        let request = peer::WatchRequest { partition, key, watcher, ..Default::default() };
         watches.push((member.watch(request).await.unwrap().into_inner(), gets_task));
     }
 

@@ -1,10 +1,8 @@
 //! Sequences through a failover and an upgrade.
 
-use coterie_cli::local::{READY_TIMEOUT, sharded_groups};
-use coterie_conformance::harness::{grpc, member_names, partition_leader, prepare_cluster, start};
+use coterie_conformance::harness::{grpc, partition_leader};
 use coterie_conformance::wire::queues::Queue;
-use coterie_conformance::{Grpc, Queues as _, Wire as _, eventually, run};
-use coterie_core::version;
+use coterie_conformance::{Grpc, Queues as _, Wire as _, eventually};
 use coterie_proto::v1;
 
 use crate::failover::{Protocol, both_protocols, served};
@@ -45,28 +43,4 @@ async fn s181_s184_a_sequence_keeps_its_order_when_its_holder_dies_with_the_part
         survivor.ack(&queue, &task, None).await.expect("ack");
         last = task;
     }
-}
-
-#[test]
-fn d23_sequences_are_refused_until_the_upgrade_ends_and_then_reach_a_consumer_from_before_it() {
-    run(async {
-        let mut cluster = prepare_cluster(|_, builder| sharded_groups(&member_names(), builder));
-        cluster.set_variable("COTERIE_MAX_MACHINE_VERSION", &(version::SEQUENCES - 1).to_string());
-        cluster.spawn(2).expect("start the capped member");
-        cluster.set_variable("COTERIE_MAX_MACHINE_VERSION", "");
-        start(&cluster, [0, 1]).await;
-        cluster.wait_ready(READY_TIMEOUT).await.expect("the capped member becomes ready");
-
-        let wire = grpc(&cluster, 0);
-        let queue = create_queue(&wire).await;
-        let mut tasks = wire.consume(&queue, 9).await.expect("consume");
-        let failure = wire.submit(queue.task_in("anna", "early")).await.expect_err("a member is too old");
-        assert!(failure.code == "not_in_this_version" && failure.message.starts_with("sequence: "), "{failure}");
-
-        cluster.stop(2).await.expect("stop");
-        start(&cluster, [2]).await;
-        submit(&wire, &queue, "first").await;
-        let task = tasks.task().await;
-        assert!(task.value == "first" && task.sequence == "anna" && task.sequence_token > 0, "{task:?}");
-    });
 }

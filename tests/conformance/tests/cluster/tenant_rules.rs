@@ -16,9 +16,6 @@ use coterie_core::limits::RULES_AGE_MS_MAX;
 use coterie_core::tenancy::{Access, Tenancy};
 use coterie_proto::admin;
 
-/// The variable of `--max-machine-version`. Empty: no cap.
-const CAP: &str = "COTERIE_MAX_MACHINE_VERSION";
-
 fn owned_by(namespace: &str) -> Tenancy {
     tenancy([default_rule(namespace, Access::Use)])
 }
@@ -204,47 +201,6 @@ fn an_outdated_file_brings_no_withdrawn_right_back() {
             assert_eq!(status.tenancies[0].tenancy.as_ref().expect("rules").clients, expected);
             assert!(cluster.logs(index).contains("rules or quota of the file are outdated"));
         }
-    });
-}
-
-#[test]
-fn rules_are_refused_until_every_member_enforces_them() {
-    run(async {
-        let mut cluster = prepare_cluster(|_, builder| declare(builder, &Group::raft(member_names())));
-        for (index, cap) in [(2, "10"), (1, ""), (0, "")] {
-            cluster.set_variable(CAP, cap);
-            cluster.spawn(index).expect("start");
-        }
-        let early = cluster.add_client("early", &identity("blog", "web"), |builder| builder).expect("add a client");
-        cluster.spawn(early).expect("start");
-        until_written(&grpc(&cluster, early)).await;
-        until_status(&cluster, "the client has registered", |status| status.members.len() == 4).await;
-
-        let closed = admin::Tenancy { restricted: true, ..Default::default() };
-        let request = admin::SetTenancyRequest { partition_group: "data".to_owned(), tenancy: Some(closed) };
-        let mut member = cluster.access(0).connect().await.expect("connect");
-        let refused = member.set_tenancy(request).await.expect_err("one member would not enforce them");
-        assert!(refused.message().contains("needs machine version 11"), "{refused}");
-        eventually("the member says why it has not created the group", || async {
-            let url = format!("http://127.0.0.1:{}/readyz", cluster.member(0).health_port);
-            let probe = coterie_workloads::http::client().get(url).send().await;
-            let reason = probe.expect("probe").text().await.expect("a reason");
-            if reason.contains("shop") && reason.contains("finish upgrading") { Ok(()) } else { Err(reason) }
-        })
-        .await;
-        until_status(&cluster, "`shop` is missing", |status| status.partition_groups.len() == 2).await;
-
-        cluster.stop(2).await.expect("stop");
-        start(&cluster, [2]).await;
-        cluster.wait_ready(READY_TIMEOUT).await.expect("the group is created");
-
-        // A sidecar is listed to its namespace only once the registry has its identity.
-        let late = grpc(&cluster, start_client(&cluster, "late", "blog", "web").await);
-        eventually("the sidecar from before the upgrade is identified", || async {
-            let members = late.status().await.map_err(|it| it.to_string())?.members;
-            if members.iter().any(|member| member.name == "early") { Ok(()) } else { Err(format!("{members:?}")) }
-        })
-        .await;
     });
 }
 

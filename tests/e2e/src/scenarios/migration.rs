@@ -10,11 +10,9 @@ use crate::api::Api;
 use crate::context::Context;
 use crate::environment::repository;
 use crate::fixture::{
-    CLUSTER_KIND, CLUSTERS, ELECTION_TIMEOUT, Fixture, PARTITION_GROUPS, READY_TIMEOUT, events, patch_spec, wait_ready,
-    wait_reason,
+    CLUSTERS, ELECTION_TIMEOUT, Fixture, PARTITION_GROUPS, READY_TIMEOUT, events, patch_spec, wait_ready, wait_reason,
 };
 use crate::http::Client;
-use crate::kube::ExpectedCondition;
 use crate::manifests::{CLUSTER, GROUP, cluster, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -42,31 +40,7 @@ pub(super) fn second_partition_group(context: &Context<'_>) -> Result<()> {
     };
     wait_default("data")?;
     context.kube.run(&["annotate", CLUSTERS, CLUSTER, "coterie.dev/force-default-partition-group=fast"])?;
-    wait_default("fast")?;
-    default_waits_for_machine_version(context)
-}
-
-/// Sets the default of a Cluster whose machine version still admits members of the first release.
-fn default_waits_for_machine_version(context: &Context<'_>) -> Result<()> {
-    const CAPPED: &str = "capped";
-    let mut cluster = sidecars_alone(CAPPED);
-    cluster["spec"] = json!({"replicas": 1, "managementVoters": 1, "sidecar": {"maxMachineVersion": 1}});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.wait_condition((CLUSTERS, CAPPED), "Ready", "True", READY_TIMEOUT)?;
-    let files = || anyhow::Ok(context.kube.get("configmap", &format!("{CAPPED}-configuration"))?["data"].take());
-    let before = files()?;
-
-    context.kube.patch(CLUSTERS, CAPPED, &json!({"spec": {"defaultPartitionGroup": "fast"}}))?;
-    let expected = ExpectedCondition { condition: "Warning", status: "True", reason: "SettingWaits" };
-    context.step(&context.kube.wait_reported(CLUSTER_KIND, CAPPED, expected, seconds(30))?);
-    ensure!(files()? == before, "the members' configuration has changed");
-
-    context.kube.patch(CLUSTERS, CAPPED, &json!({"spec": {"sidecar": {"maxMachineVersion": null}}}))?;
-    poll::until("the default to follow the machine version", READY_TIMEOUT, || {
-        let status = context.kube.get(CLUSTERS, CAPPED)?["status"].take();
-        ensure!(status["defaultPartitionGroup"] == "fast", "the status is {status}");
-        Ok(())
-    })
+    wait_default("fast")
 }
 
 fn budget(name: &str, labels: &Value) -> String {

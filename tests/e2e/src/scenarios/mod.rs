@@ -11,7 +11,6 @@ mod dedicated;
 mod entry;
 mod examples;
 mod failover;
-mod first_release;
 mod first_week;
 mod hibernation;
 mod histories;
@@ -26,6 +25,7 @@ mod outages;
 mod patroni;
 mod platform;
 mod plugin;
+mod previous_release;
 mod release;
 mod reporting;
 mod restore;
@@ -367,12 +367,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "the commands of the pages upgrade the chart, roll out a pinned image, add pods and remove the operator",
     ),
     scenario(
-        "first_release_upgraded",
+        "previous_release_upgraded",
         false,
         450,
         Needs::Nodes,
-        first_release::first_release_upgraded,
-        "the first release's chart and Clusters are upgraded; one goes back and up again under load, and its histories are valid",
+        previous_release::previous_release_upgraded,
+        "the previous release's chart and Clusters are upgraded; one goes back and up again under load, and its histories are valid",
     ),
     scenario(
         "clusters_upgraded_in_turn",

@@ -314,7 +314,7 @@ fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
 }
 
 fn tenants_added_later(context: &Context<'_>) -> Result<()> {
-    const BEFORE_TENANTS: u32 = 10;
+    const PREVIOUS_RELEASE: u32 = 13;
     let kube = &context.kube;
     let pod = |name: &str| manifests::client_pod(name, context.installation.image());
     let apply_group = |name: &str, clients: Value| {
@@ -330,22 +330,17 @@ fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     };
 
     let mut cluster = manifests::single_member(CLUSTER);
-    cluster["spec"]["sidecar"] = json!({"maxMachineVersion": BEFORE_TENANTS});
+    cluster["spec"]["sidecar"] = json!({"maxMachineVersion": PREVIOUS_RELEASE});
     kube.apply(&cluster.to_string())?;
     wait_ready(context)?;
     clients::start(context, &pod("first"))?;
     clients::put(context, "first")?;
     clients::back_up(context, CLUSTER)?;
 
-    context.step("rules are applied to members that are too old, and a new pod waits");
+    context.step("rules are applied at the previous machine version, and a new pod starts");
     apply_group("team", json!([{"namespace": kube.namespace(), "default": true}]))?;
-    wait_group_reason(context, "team", "Ready", "MembersTooOld")?;
+    wait_group_reason(context, "team", "Ready", "DefaultHeld")?;
     kube.apply(&pod("second").to_string())?;
-    poll::until("the new pod to say what it waits for", READY_TIMEOUT, || {
-        let log = kube.run(&["logs", "second", "-c", "coterie"])?;
-        ensure!(log.contains("partitiongroup team"), "{log}");
-        Ok(())
-    })?;
 
     context.step("the members are upgraded while a pod of the namespace runs");
     patch_spec(context, json!({"sidecar": {"maxMachineVersion": null}}))?;

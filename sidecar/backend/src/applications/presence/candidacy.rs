@@ -7,7 +7,7 @@
 //! term has the release timeout, and may still write its last results.
 
 use coterie_core::command::{Absence, Command, GroupOp, Reply};
-use coterie_core::{Rejection, Term, version};
+use coterie_core::{Rejection, Term};
 use coterie_mutants::{Mutant, is_on};
 
 use super::membership::{Confirmations, Membership};
@@ -22,7 +22,7 @@ impl Presences {
             let rejection = loop {
                 let cause = tokio::select! {
                     biased;
-                    term = self.unfinished_work(membership, confirmations) => Suspension::UnfinishedWork(term),
+                    term = Self::unfinished_work(confirmations) => Suspension::UnfinishedWork(term),
                     () = silent_leadership(membership, confirmations) => Suspension::Silent,
                 };
                 if let Err(rejection) = Box::pin(self.suspend_until_fit(membership, confirmations, cause)).await {
@@ -30,7 +30,7 @@ impl Presences {
                 }
             };
 
-            // As during an upgrade, or on a full volume. A leave is always accepted.
+            // As on a full volume. A leave is always accepted.
             tracing::info!(group = %membership.group, member = membership.id.0, %rejection, "suspension failed, leaving group");
             membership.withdraw_and_wait().await;
             Box::pin(self.leave_until_done(membership, Some(Absence::LeaseExpired))).await;
@@ -89,23 +89,17 @@ impl Presences {
     }
 
     async fn write_candidacy(&self, membership: &Membership, op: GroupOp) -> Result<Reply, Rejection> {
-        version::require("a suspension", version::SUSPENSIONS, self.0.router.machine_version())?;
         let command = Command::Group { name: membership.group.clone(), op };
         let written = self.0.router.write_until_done(&membership.partition, &command, &self.0.stopping).await;
         written.ok_or_else(shutting_down)?
     }
 
     /// Waits for a report of unfinished work.
-    async fn unfinished_work(&self, membership: &Membership, confirmations: &Confirmations) -> Term {
-        // Without suspensions the member would leave, which must not cut a hand-over short.
-        let counts = |term: &Term| {
-            self.0.router.machine_version() >= version::SUSPENSIONS || membership.elected() != (true, *term)
-        };
-
+    async fn unfinished_work(confirmations: &Confirmations) -> Term {
         let mut reports = confirmations.unfinished_term.subscribe();
         loop {
             let reported = *reports.borrow_and_update();
-            if let Some(term) = reported.filter(counts) {
+            if let Some(term) = reported {
                 return term;
             }
             reports.changed().await.expect("the membership holds the sender");

@@ -9,7 +9,7 @@
 
 use coterie_core::command::{Command, GroupOp, GroupView, Reply};
 use coterie_core::registry::ReplicationOptions;
-use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, SessionId, version};
+use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, SessionId};
 use tokio::sync::oneshot;
 
 use super::{JoinParams, MembershipGuard, Presences, is_already_gone, shutting_down};
@@ -33,24 +33,18 @@ impl Claim for JoinClaim {
         &self.join.location.partition
     }
 
-    /// A partition at machine version 1 rejects a brief join, so it gets a full one and replies with all members.
     async fn propose(&self, attempt: &ClaimAttempt, deadline: Deadline) -> ClaimOutcome {
         let (router, join) = (&self.presences.0.router, &self.join);
-        let propose = |is_brief| {
-            let zone = if join.zone.is_empty() { router.zone() } else { join.zone.clone() };
-            let (session, metadata) = (attempt.session.id(), join.metadata.clone());
-            let (presence, candidate) = (join.kind.presence(), join.candidate);
-            let op = match is_brief {
-                true => GroupOp::JoinBrief { session, metadata, zone, presence, candidate },
-                false => GroupOp::Join { session, metadata, zone, presence, candidate },
-            };
-            let command = Command::Group { name: join.location.group_name(), op };
-            router.write(attempt.request, self.partition(), command, deadline)
+        let zone = if join.zone.is_empty() { router.zone() } else { join.zone.clone() };
+        let (session, metadata) = (attempt.session.id(), join.metadata.clone());
+        let (presence, candidate) = (join.kind.presence(), join.candidate);
+        let op = match join.is_brief {
+            true => GroupOp::JoinBrief { session, metadata, zone, presence, candidate },
+            false => GroupOp::Join { session, metadata, zone, presence, candidate },
         };
-        match propose(join.is_brief && router.machine_version() >= version::BRIEF_JOINS).await {
-            Err(rejection) if rejection.code == ErrorCode::NotInThisVersion => propose(false).await,
-            outcome => outcome,
-        }
+
+        let command = Command::Group { name: join.location.group_name(), op };
+        router.write(attempt.request, self.partition(), command, deadline).await
     }
 
     fn accept(

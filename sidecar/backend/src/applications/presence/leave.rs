@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use coterie_core::command::{Absence, Command, GroupOp};
 use coterie_core::rights::Action;
-use coterie_core::{ErrorCode, MemberId, Rejection, RequestId, Revision, version};
+use coterie_core::{ErrorCode, MemberId, Rejection, RequestId, Revision};
 use scopeguard::ScopeGuard;
 
 use super::membership::{Membership, MembershipEnd};
@@ -59,20 +59,9 @@ impl Presences {
     /// Proposes the leave until it is committed or the membership has ended.
     pub(super) async fn leave_until_done(&self, membership: &Membership, absence: Option<Absence>) {
         let (router, member) = (&self.0.router, membership.id);
-        let write = async |op| {
-            let command = Command::Group { name: membership.group.clone(), op };
-            router.write_until_done(&membership.partition, &command, &self.0.stopping).await
-        };
-        let leave = async {
-            if let Some(cause) = absence.filter(|_| router.machine_version() >= version::TERM_HISTORY) {
-                match write(GroupOp::LeaveAbsent { member, cause }).await {
-                    // The partition lags behind the management group.
-                    Some(Err(rejection)) if rejection.code == ErrorCode::NotInThisVersion => {}
-                    left => return left,
-                }
-            }
-            write(GroupOp::Leave(member)).await
-        };
+        let op = absence.map_or(GroupOp::Leave(member), |cause| GroupOp::LeaveAbsent { member, cause });
+        let command = Command::Group { name: membership.group.clone(), op };
+        let leave = router.write_until_done(&membership.partition, &command, &self.0.stopping);
 
         let mut ended = membership.ended();
         let left = tokio::select! {

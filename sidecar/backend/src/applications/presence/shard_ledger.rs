@@ -173,13 +173,7 @@ impl ShardLedger {
     }
 
     /// Records that the work on a shard has failed and stopped. Returns when it should start again, unless the ownership is over.
-    pub(super) fn fail(
-        &mut self,
-        (shard, token): (u32, Token),
-        error: &str,
-        may_give_up: bool,
-        now_ms: u64,
-    ) -> Option<u64> {
+    pub(super) fn fail(&mut self, (shard, token): (u32, Token), error: &str, now_ms: u64) -> Option<u64> {
         if self.working_token(shard) != Some(token) {
             self.release(shard, token);
             return None;
@@ -189,7 +183,7 @@ impl ShardLedger {
         let (count, first_ms) = earlier.map_or((1, now_ms), |streak| (streak.count + 1, streak.first_ms));
         if count < FAILURES_MAX {
             self.streaks.insert(shard, FailureStreak { count, first_ms, last_ms: now_ms });
-        } else if may_give_up {
+        } else {
             let failed = FailedShard { shard, token, error: error.to_owned(), failing_ms: now_ms - first_ms };
             self.given_up.insert((shard, token), failed);
             self.release(shard, token);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use coterie_core::command::{Command, GroupOp, ShardOp};
-use coterie_core::{ErrorCode, GroupName, MemberId, Rejection, RequestId, Revision, Token, version};
+use coterie_core::{ErrorCode, GroupName, MemberId, Rejection, RequestId, Revision, Token};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 use super::membership::{MemberShards, Membership};
@@ -48,7 +48,6 @@ impl Presences {
         request: RequestId,
         deadline: Deadline,
     ) -> Result<Revision, Rejection> {
-        version::require("shards: a group with shards", version::SHARDS, self.0.router.machine_version())?;
         let membership = self.find(address, member).ok_or_else(|| not_local(member, group))?;
         if self.table().is_closed && max != Some(0) {
             return Err(Rejection::new(ErrorCode::ShuttingDown, "the sidecar is shutting down and takes no shards"));
@@ -120,12 +119,11 @@ impl Presences {
     ) -> Result<Option<u64>, Rejection> {
         let membership = self.find(address, member).ok_or_else(|| not_local(member, group))?;
         let Some(shards) = membership.shards.get() else { return Ok(None) };
-        let may_give_up = self.0.router.machine_version() >= version::FAILING_SHARDS;
 
         let (mut was_working, mut retry_ms) = (false, None);
         shards.ledger.send_modify(|ledger| {
             was_working = ledger.working_token(shard) == Some(token);
-            retry_ms = ledger.fail(grant, error, may_give_up, self.0.env.clock.monotonic_ms());
+            retry_ms = ledger.fail(grant, error, self.0.env.clock.monotonic_ms());
         });
 
         if was_working && retry_ms.is_none() {
@@ -205,7 +203,6 @@ impl Presences {
         shards: &[(u32, Token)],
         deadline: Deadline,
     ) -> Result<(), Rejection> {
-        version::require("shards: a group with shards", version::SHARDS, self.0.router.machine_version())?;
         let owned: BTreeSet<_> = match self.read_shards(partition, group, member, deadline).await {
             Ok(view) => view.shards.iter().map(|view| (view.shard, view.token)).collect(),
             Err(rejection) if is_already_gone(rejection.code) => return Ok(()),

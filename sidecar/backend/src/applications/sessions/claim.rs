@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use coterie_core::command::{Command, Reply};
 use coterie_core::hash::fnv1a_128;
-use coterie_core::{ErrorCode, PartitionId, Rejection, RequestId, Revision, version};
+use coterie_core::{ErrorCode, PartitionId, Rejection, RequestId, Revision};
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Session, Sessions};
@@ -215,8 +215,7 @@ impl Sessions {
     /// Resends an attempt until its outcome is known. Stops when the session is lost, because that ends the claim too.
     async fn resolve_claim<C: Claim>(self, claim: C, attempt: ClaimAttempt, _in_flight: Option<InFlightClaim>) {
         // A denial says nothing about the first proposal. Either the access returns, or the session expires.
-        let is_withdrawn =
-            |code| code == ErrorCode::Forbidden && self.parts.router.machine_version() >= version::TENANTS;
+        let is_withdrawn = |code| code == ErrorCode::Forbidden;
         let mut backoff = Backoff::default();
         while !attempt.session.is_lost() && !self.parts.stopping.is_cancelled() {
             match claim.propose(&attempt, Deadline::for_request(&self.parts.env)).await {

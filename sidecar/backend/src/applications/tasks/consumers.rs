@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use coterie_core::command::{QueueOp, Reply, Settlement};
-use coterie_core::{ConsumerId, ErrorCode, MemberId, PartitionId, Rejection, Revision, TaskId, version};
+use coterie_core::{ConsumerId, ErrorCode, MemberId, PartitionId, Rejection, Revision, TaskId};
 use coterie_env::Charge;
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
@@ -172,15 +172,8 @@ impl Claim for ConsumerClaim {
 
     async fn propose(&self, attempt: &ClaimAttempt, deadline: Deadline) -> ClaimOutcome {
         let (router, session, member) = (&self.tasks.0.router, attempt.session.id(), self.member);
-        let write = |op| router.write(attempt.request, self.partition(), self.address.command(op), deadline);
-        if router.machine_version() >= version::DELIVERY_DETAILS {
-            match write(QueueOp::ConsumeWithDetails { session, member }).await {
-                // The partition lags behind the management group.
-                Err(rejection) if rejection.code == ErrorCode::NotInThisVersion => {}
-                outcome => return outcome,
-            }
-        }
-        write(QueueOp::Consume { session, member }).await
+        let command = self.address.command(QueueOp::ConsumeWithDetails { session, member });
+        router.write(attempt.request, self.partition(), command, deadline).await
     }
 
     fn accept(&self, attempt: ClaimAttempt, _: Revision, reply: Reply) -> Result<Option<Self::Guard>, Rejection> {

@@ -6,7 +6,7 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use coterie_core::command::QueueOp;
-use coterie_core::{ConsumerId, ErrorCode, Revision, TaskId, version};
+use coterie_core::{ConsumerId, Revision, TaskId, version};
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
@@ -73,15 +73,8 @@ impl Tasks {
         join_all(starts.iter().map(|command| router.write_until_done(&address.partition, command, stopping))).await;
 
         let leaving: BTreeMap<_, _> = leaving.into_iter().map(|(id, departure)| (id, departure.received)).collect();
-        let leave = address.command(QueueOp::Leave(leaving.keys().copied().collect()));
         let disconnect = address.command(QueueOp::Disconnect(leaving));
-        // Machine version 1 knows only `Leave`, and its releases forbid a client sidecar any command that they cannot
-        // decode. After any other response the consumers are gone.
-        if let Some(Err(rejection)) = router.write_until_done(&address.partition, &disconnect, stopping).await
-            && matches!(rejection.code, ErrorCode::NotInThisVersion | ErrorCode::Forbidden)
-        {
-            router.write_until_done(&address.partition, &leave, stopping).await;
-        }
+        router.write_until_done(&address.partition, &disconnect, stopping).await;
     }
 
     /// Returns whether a consumer has ended here of which the partition may not know yet.

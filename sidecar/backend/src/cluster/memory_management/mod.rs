@@ -200,8 +200,7 @@ pub(super) fn awaits_claims(context: &ClusterContext) -> bool {
 /// Returns a generation above the terms and tokens of all other forks, or `None` if the attempt has failed.
 async fn reserve_generation(context: &ClusterContext, local: &LocalReplica) -> Option<u64> {
     let view = context.cluster_view().view().ok()?;
-    let cannot_raise = view.machine_version < version::NAMESPACE_MOVES;
-    if cannot_raise || is_on(Mutant::KeepTokensOfFork) {
+    if !view.is_serving() || is_on(Mutant::KeepTokensOfFork) {
         return Some(local.fork.epoch.generation);
     }
 

@@ -3,9 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-use coterie_core::ErrorCode;
 use coterie_core::chunks::ChunkedMap;
 use coterie_core::registry::{ClusterRegistry, PartitionGroupRecord, PartitionRecord, Protocol, ReplicationOptions};
+use coterie_core::{ErrorCode, version};
 
 use super::*;
 
@@ -57,7 +57,7 @@ impl FakeCluster {
             registry,
             revision: Revision(self.revision.get()),
             cluster_id: 1,
-            machine_version: version::UNUSED_NAMES,
+            machine_version: version::MACHINE_VERSION,
             leader_epoch: None,
             is_partial: false,
         });

@@ -2,7 +2,7 @@
 
 use coterie_core::command::listing::{ListItem, ListKind, ListPage, ListQuery};
 use coterie_core::command::{Query, QueryResult};
-use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Rejection, version};
+use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Rejection};
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
@@ -46,10 +46,6 @@ impl Router {
 
     /// Returns whether this sidecar may read a partition group. Unlike a denied listing, this leaves no audit line.
     pub async fn may_read(&self, group: &PartitionGroupName, deadline: Deadline) -> Result<bool, Rejection> {
-        if self.machine_version() < version::TENANTS {
-            return Ok(true);
-        }
-
         let partition = PartitionId { group: group.clone(), index: 1 };
         match Box::pin(self.read(&partition, Query::Usage(Vec::new()), ReadKind::Leased, deadline)).await {
             Err(rejection) if rejection.code == ErrorCode::Forbidden => Ok(false),
@@ -64,9 +60,7 @@ impl Router {
         query: ListQuery,
         deadline: Deadline,
     ) -> Result<ListPage, Rejection> {
-        let version = self.machine_version();
-        let reads_all =
-            query.kind == ListKind::Groups && (query.limit == ALL_GROUPS || version < version::PAGED_LISTINGS);
+        let reads_all = query.kind == ListKind::Groups && query.limit == ALL_GROUPS;
         let sent = if reads_all { Query::Groups } else { Query::List(Box::new(query.clone())) };
         match self.read(partition, sent, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {
             Ok(QueryResult::List(page)) => Ok(page),
@@ -75,10 +69,6 @@ impl Router {
                 Ok(ListPage { items: items.collect(), more: false })
             }
             Ok(_) => Err(unexpected_reply("a listing")),
-            // An older leader cannot decode the query.
-            Err(rejection) if rejection.code == ErrorCode::InvalidArgument => {
-                version::require("this listing", version::PAGED_LISTINGS, version).and(Err(rejection))
-            }
             Err(rejection) => Err(rejection),
         }
     }

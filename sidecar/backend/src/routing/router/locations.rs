@@ -28,6 +28,7 @@ impl Router {
     /// Returns a primitive's location according to the cluster view.
     pub fn locate(&self, partition_group: Option<&str>, primitive: &Primitive) -> Result<PrimitiveLocation, Rejection> {
         let view = self.0.cluster_view.view()?;
+        view.check_serving()?;
         let requested = partition_group.filter(|name| !name.is_empty()).map(PartitionGroupName::from);
         let declared = &self.0.declared;
         let resolved = routing::resolve(&view.registry, declared.default.as_ref(), requested.as_ref());

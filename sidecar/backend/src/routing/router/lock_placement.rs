@@ -49,9 +49,7 @@ impl Router {
         self.retry_while_outdated(deadline, || async {
             let view = self.0.cluster_view.view()?;
             let (location, group) = self.locate_lock(&view, location)?;
-            if view.machine_version < version::UNRECORDED_LOCKS {
-                Box::pin(self.record(location, deadline)).await
-            } else if location.is_recorded || group.default_lock_set().is_some() {
+            if location.is_recorded || group.default_lock_set().is_some() {
                 Ok(location)
             } else {
                 // The record creates the synchronous partitions that later locks use without one.
@@ -111,7 +109,7 @@ impl Router {
     ) -> Result<PrimitiveLocation, Rejection> {
         let view = self.0.cluster_view.view()?;
         let (location, group) = self.locate_lock(&view, location)?;
-        if view.machine_version < version::UNRECORDED_LOCKS || location.is_recorded {
+        if location.is_recorded {
             return self.record_as(&location, wanted, deadline).await;
         }
         // Reserve nothing for a request that the registry is known to reject.
@@ -196,11 +194,6 @@ impl Router {
         if registry.primitives.watermark(name).is_some() {
             self.check_partitions_empty(group, deadline).await?;
         }
-        let mut active = registry.members.values().filter(|member| registry.is_active(member));
-        if active.any(|member| member.machine_version < version::UNRECORDED_LOCKS) {
-            // The active machine version is 1, where every lock in use has a record.
-            return Ok(Vec::new());
-        }
         let Some(set) = group.default_lock_set() else { return Ok(Vec::new()) };
         let id = |index| PartitionId { group: name.clone(), index: group.partitions_per_set() * set + index };
         let partitions: Vec<PartitionId> = (1..=group.partitions_per_set()).map(id).collect();
@@ -209,8 +202,7 @@ impl Router {
         Ok(partitions)
     }
 
-    /// Records a lock. Always writes to the registry, because the view may still show a record that version 2 has
-    /// dropped.
+    /// Records a lock. Always writes to the registry, because the view may be behind.
     async fn record_lock(
         &self,
         location: &PrimitiveLocation,
@@ -250,7 +242,7 @@ impl Router {
         Ok((self.relocate(view, location)?, &view.registry.partition_groups[&location.partition.group]))
     }
 
-    /// Repeats an attempt while this sidecar's view, or the version of a partition, lags behind the management group.
+    /// Repeats an attempt while this sidecar's view lags behind the management group.
     pub(crate) async fn retry_while_outdated<T, F>(
         &self,
         deadline: Deadline,
@@ -262,9 +254,7 @@ impl Router {
         let mut backoff = Backoff::default();
         loop {
             let rejection = match attempt().await {
-                Err(rejection) if matches!(rejection.code, ErrorCode::Overloaded | ErrorCode::NotInThisVersion) => {
-                    rejection
-                }
+                Err(rejection) if rejection.code == ErrorCode::Overloaded => rejection,
                 outcome => return outcome,
             };
             backoff.wait(&CancellationToken::new()).await;

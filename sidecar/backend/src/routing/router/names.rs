@@ -49,8 +49,6 @@ impl Router {
         match Box::pin(self.list_partition(partition, query, deadline)).await {
             Ok(page) if page.items.iter().any(|item| item.key().1 == id.queue.as_str()) => Ok(()),
             Ok(_) => Err(rejection),
-            // An older leader cannot list queues, and a stored queue must stay reachable.
-            Err(error) if error.code == ErrorCode::NotInThisVersion => Ok(()),
             Err(error) => Err(error),
         }
     }

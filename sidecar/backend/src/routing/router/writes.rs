@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use coterie_core::command::{Envelope, Outcome};
 use coterie_core::routing::primitive_of_command;
-use coterie_core::{PartitionId, Rejection, Revision};
+use coterie_core::{ErrorCode, PartitionId, Rejection, Revision};
 use futures_util::FutureExt as _;
 
 use super::Router;
@@ -25,6 +25,10 @@ impl Router {
     ) -> Vec<Answer> {
         let (route, was_unknown) = (RouteGeneration::default(), &AtomicBool::new(false));
         let bodies: Vec<Bytes> = requests.iter().map(|request| request.encode().into()).collect();
+        // A partition starts at the first machine version, and follows the management group a moment later.
+        let lags = &|rejection: &Rejection, index: usize| {
+            rejection.code == ErrorCode::NotInThisVersion && u32::from(bodies[index][0]) <= self.machine_version()
+        };
         let mut answers = self
             .route_all(partition, deadline, bodies.len(), |member, budget, pending| {
                 let primitives = pending.iter().filter_map(|index| primitive_of_command(&requests[*index].command));
@@ -32,10 +36,17 @@ impl Router {
                 let bodies = pending.iter().map(|index| bodies[*index].clone()).collect();
                 let attempt =
                     self.try_writes(AttemptTarget { partition, generation, member }, bodies, budget, deadline.span());
-                Ok(attempt.inspect(|results| {
-                    if results.iter().any(|result| matches!(result, AttemptResult::Unknown(_))) {
-                        was_unknown.store(true, Ordering::Relaxed);
+                Ok(attempt.map(move |mut results| {
+                    for (result, index) in results.iter_mut().zip(pending) {
+                        match result {
+                            AttemptResult::Unknown(_) => was_unknown.store(true, Ordering::Relaxed),
+                            AttemptResult::Rejected(rejection) if lags(rejection, index) => {
+                                *result = AttemptResult::Unavailable(std::mem::take(&mut rejection.message));
+                            }
+                            _ => {}
+                        }
                     }
+                    results
                 }))
             })
             .await;

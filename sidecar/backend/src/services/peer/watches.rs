@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use coterie_core::command::{self, Event, EventKind, QueueEvent, WatchScope};
+use coterie_core::command::{self, Event, EventKind, WatchScope};
 use coterie_core::{ErrorCode, EventId, MemberId, MemberName, Primitive, PrimitiveKind, Revision, Token};
 use coterie_env::{Budget, Charge};
 use coterie_proto::peer;
@@ -70,8 +70,7 @@ pub(super) fn serve(
         first: items.into(),
         caught_up: request.wants_caught_up.then_some(revision),
         sending: None,
-        sidecar: Some(MemberName(request.watcher)).filter(|name| !name.0.is_empty()),
-        reads_details: request.reads_details,
+        sidecar: MemberName(request.watcher),
         reads_view_start: request.reads_view_start,
         fork,
         callers_fork: request.fork_id,
@@ -106,9 +105,8 @@ struct ServedWatch {
     first: VecDeque<WatchItem>,
     caught_up: Option<Revision>,
     sending: Option<Box<ItemFrames>>,
-    /// The caller. The first release does not name itself.
-    sidecar: Option<MemberName>,
-    reads_details: bool,
+    /// The caller.
+    sidecar: MemberName,
     reads_view_start: bool,
     fork: Fork,
     callers_fork: u64,
@@ -179,10 +177,7 @@ impl ServedWatch {
     }
 
     fn is_delivered_elsewhere(&self, event: &Event) -> bool {
-        let EventKind::Queue(change) = &event.kind else { return false };
-        // An older sidecar may share its name with the one that has asked for details.
-        let is_unreadable = !self.reads_details && matches!(change, QueueEvent::DeliveredWithDetails(..));
-        let is_elsewhere = |sidecar| self.local.with_machine(|machine| machine.is_delivered_elsewhere(event, sidecar));
-        is_unreadable || self.sidecar.as_ref().is_some_and(is_elsewhere)
+        matches!(event.kind, EventKind::Queue(_))
+            && self.local.with_machine(|machine| machine.is_delivered_elsewhere(event, &self.sidecar))
     }
 }

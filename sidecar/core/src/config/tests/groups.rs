@@ -5,7 +5,6 @@ use super::super::{ManagementGroup, PARTITIONS_DEFAULT};
 use super::{MANAGEMENT, MEMBERS, accepted, accepted_with, as_member, invalid};
 use crate::ids::{MemberName, PartitionGroupName};
 use crate::registry::{MemberKind, Protocol};
-use crate::version;
 
 fn names(names: &[&str]) -> Vec<MemberName> {
     names.iter().copied().map(MemberName::from).collect()
@@ -191,15 +190,11 @@ fn s85_partitions_are_a_number_within_bounds() {
             "{MEMBERS}{MANAGEMENT}partition-groups:\n  data:\n    type: raft\n    partitions: {partitions}\n    members: [member-1]\n"
         )
     };
-    let count =
-        |yaml: &str| accepted(yaml).partition_groups[&"data".into()].partitions_to_create(version::SINGLE_PARTITIONS);
+    let count = |yaml: &str| accepted(yaml).partition_groups[&"data".into()].partitions_to_create();
     assert_eq!(count(&group("1")), 1);
     assert_eq!(count(&group("128")), 128);
     let without = group("1").replace("    partitions: 1\n", "");
     assert_eq!(count(&without), PARTITIONS_DEFAULT);
-    let beside_older =
-        accepted(&without).partition_groups[&"data".into()].partitions_to_create(version::SINGLE_PARTITIONS - 1);
-    assert_eq!(beside_older, 3, "older sidecars accept only their own default");
     for (text, found) in [
         ("0", "the number 0"),
         ("129", "the number 129"),

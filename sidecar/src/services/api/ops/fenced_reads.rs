@@ -98,7 +98,6 @@ impl Ops {
         kind: ReadKind,
         deadline: Deadline,
     ) -> Result<(PrimitiveLocation, Read)> {
-        self.require_version("a fenced read", version::FENCED_READS)?;
         let (router, _reading) = (&self.backend().router, self.backend().presences.begin_fenced_read());
         let creates_map = is_recorded_by_map(Some(&fence));
         let mut resolved = Some(fence);

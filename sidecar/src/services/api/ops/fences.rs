@@ -2,9 +2,7 @@
 
 use coterie_core::command::{Command, Fence, FenceSource, MapOp, attempt_token};
 use coterie_core::machine::is_attempt_before;
-use coterie_core::{
-    ErrorCode, GroupName, Primitive, PrimitiveKind, QueueId, Rejection, Revision, TaskId, validate, version,
-};
+use coterie_core::{ErrorCode, GroupName, Primitive, PrimitiveKind, QueueId, Rejection, Revision, TaskId, validate};
 use coterie_proto::v1;
 
 use super::{Ops, Result, validate_shard};
@@ -61,14 +59,10 @@ impl Ops {
         let names_lock_or_task = !fence.lock.is_empty() || fence.task != 0;
         match (fence.shard, names_sequence(fence), names_lock_or_task) {
             (None, false, _) => Ok(()),
-            (Some(shard), false, false) => {
-                validate_shard("fence", shard)?;
-                self.require_version("the fence of a shard", version::SHARDS)
-            }
+            (Some(shard), false, false) => Ok(validate_shard("fence", shard)?),
             (None, true, false) => {
                 validate::name("fence.queue", &fence.queue)?;
-                validate::sequence("fence.sequence", &fence.sequence)?;
-                self.require_version("the fence of a sequence", version::SEQUENCES)
+                Ok(validate::sequence("fence.sequence", &fence.sequence)?)
             }
             _ => Err(invalid("fence", "names several sources; give one of `lock`, `task`, `shard` and `sequence`")),
         }

@@ -3,7 +3,7 @@
 use coterie_core::command::{Command, GroupConfig, GroupOp, GroupView, Query, QueryResult, Reply, WatchScope};
 use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
 use coterie_core::machine::Ownership;
-use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate, version};
+use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::group_event::Kind as Change;
 use coterie_replication::ReadKind;
@@ -61,7 +61,6 @@ impl Ops {
         request: v1::ListTermsRequest,
     ) -> Result<v1::ListTermsResponse> {
         self.run("list_terms", call, OperationClass::Ordinary, async |caller| {
-            self.require_version("a list of terms", version::TERM_HISTORY)?;
             let location = self.locate_group(&request.group, &request.partition_group, caller.deadline).await?;
 
             let (router, query) = (&self.backend().router, Query::Terms(location.group_name()));

@@ -97,7 +97,6 @@ impl Ops {
         }
         let share = Share { permits: request.permits, of: Some(request.of).filter(|of| *of != 0) };
         validate::share(share)?;
-        self.require_version("permits: a share of a lock", version::SHARES)?;
         Ok(Some(share))
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::{ErrorCode, GroupName, MemberId, validate, version};
+use coterie_core::{ErrorCode, GroupName, MemberId, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::receive_response::Kind;
 use futures_util::stream::BoxStream;
@@ -77,7 +77,6 @@ impl Ops {
             }
             if let Recipient::Owner(key) = &to {
                 validate::key("key", key)?;
-                self.require_version("a message to the owner of a shard", version::SHARDS)?;
             }
             let (group, to, connection, value) = (&GroupName(group), &to, &*connection, &value);
 

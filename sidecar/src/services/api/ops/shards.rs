@@ -2,7 +2,7 @@
 
 use coterie_core::command::{GroupView, ShardSelection, WatchScope};
 use coterie_core::limits::SHARDS_MAX;
-use coterie_core::{ErrorCode, MemberId, Rejection, Token, validate, version};
+use coterie_core::{ErrorCode, MemberId, Rejection, Token, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::shards_event::Kind;
 use coterie_replication::ReadKind;
@@ -18,9 +18,6 @@ use crate::base::retry::is_transient;
 use crate::routing::location::{GroupAddress, PrimitiveLocation};
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::shard_feed::{self, ShardFeed};
-
-/// The name of the feature in `not_in_this_version`.
-const FEATURE: &str = "a group with shards";
 
 impl Ops {
     /// Lets a local member own shards, or changes its maximum.
@@ -50,7 +47,6 @@ impl Ops {
 
     fn shard_claim(&self, count: u32, max: Option<u32>, rebalance_delay_ms: Option<u64>) -> Result<ShardClaim> {
         validate::shards(count, max, rebalance_delay_ms)?;
-        self.require_version(FEATURE, version::SHARDS)?;
         Ok(ShardClaim { count, max, rebalance_delay_ms })
     }
 
@@ -142,7 +138,6 @@ impl Ops {
             let v1::GetShardsRequest { group, partition_group, key, consistency } = request;
             key.as_ref().map_or(Ok(()), |key| validate::key("key", key))?;
             let (kind, selection) = (read_kind(consistency)?, key.map_or(ShardSelection::All, ShardSelection::Key));
-            self.require_version(FEATURE, version::SHARDS)?;
 
             let address = self.locate_group(&group, &partition_group, deadline).await?.group_address();
             shard_feed::read(&self.backend().router, &address, selection, kind, deadline).await
@@ -158,7 +153,6 @@ impl Ops {
     ) -> Result<BoxStream<'static, v1::ShardsEvent>> {
         self.run_without_id("watch_shards", call, OperationClass::Ordinary, async |_, deadline| {
             let v1::WatchShardsRequest { group, partition_group, member } = request;
-            self.require_version(FEATURE, version::SHARDS)?;
             let permit = self.watch_permit()?;
 
             let kinds = if member == 0 {

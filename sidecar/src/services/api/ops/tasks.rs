@@ -5,7 +5,7 @@ use coterie_core::command::{
     QueueSettings, Reply, TaskResult, TaskSequence, TaskStatus,
 };
 use coterie_core::limits::{CANCELLATIONS_PER_COMMAND_MAX, CREDIT_MAX, DEAD_LETTERS_PER_COMMAND_MAX, TASKS_MAX};
-use coterie_core::{ErrorCode, MemberId, QueueId, QueueName, Rejection, TaskId, names, validate, version};
+use coterie_core::{ErrorCode, MemberId, QueueId, QueueName, Rejection, TaskId, names, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::consume_response::Kind;
 use coterie_replication::ReadKind;
@@ -150,7 +150,6 @@ impl Ops {
             let address = self.locate_queue(&group, &partition_group, &queue, &caller).await?;
 
             if let Some(halts_on_dead_letter) = halt_on_dead_letter {
-                self.require_version("halt_on_dead_letter: a queue's setting", version::HALTED_SEQUENCES)?;
                 self.backend().router.check_queue_name(&address.partition, &address.queue, caller.deadline).await?;
                 let op = QueueOp::Configure(QueueSettings { halts_on_dead_letter });
                 self.backend().tasks.write(&address, caller.request, op, caller.deadline).await?;

@@ -42,9 +42,8 @@ impl Ops {
                 request;
             let change = EntryChange::Put { value, ttl_ms: ttl("ttl_ms", ttl_ms)?, is_ephemeral: ephemeral };
             let transaction = Transaction::single(key.into(), condition(if_revision, if_absent)?, change);
-            let feature = if ephemeral { "ephemeral: an entry that ends" } else { "ttl_ms: an entry that ends" };
             let target = Target { map, partition_group, fence, owner: None };
-            let applied = self.apply(&caller, feature, target, transaction).await?;
+            let applied = self.apply(&caller, target, transaction).await?;
             Ok(v1::PutResponse { revision: applied.revision.0, previous_revision: only(&applied)?.previous.0 })
         }))
         .await
@@ -63,7 +62,7 @@ impl Ops {
             let change = EntryChange::Touch { ttl_ms: ttl("ttl_ms", ttl_ms)? };
             let transaction = Transaction::single(key.into(), condition(if_revision, false)?, change);
             let target = Target { map, partition_group, fence, owner: None };
-            let applied = self.apply(&caller, "touch", target, transaction).await?;
+            let applied = self.apply(&caller, target, transaction).await?;
             let ChangeResult { previous, sum: _, ttl_ms } = only(&applied)?;
             Ok(v1::TouchResponse { revision: previous.0, ttl_ms })
         })
@@ -77,7 +76,7 @@ impl Ops {
             let change = addition(by.unwrap_or(1), min, max, ttl("ttl_ms", ttl_ms)?);
             let transaction = Transaction::single(key.into(), Condition::Always, change);
             let target = Target { map, partition_group, fence, owner: None };
-            let applied = self.apply(&caller, "add", target, transaction).await?;
+            let applied = self.apply(&caller, target, transaction).await?;
             let ChangeResult { previous: _, sum, ttl_ms } = only(&applied)?;
             Ok(v1::AddResponse { value: sum, revision: applied.revision.0, ttl_ms })
         })
@@ -93,7 +92,7 @@ impl Ops {
             let transaction = Transaction { conditions, changes, session: None, is_single: false };
             let owner = (!owner.is_empty() && transaction.needs_session()).then_some(owner);
             let target = Target { map, partition_group, fence, owner };
-            let applied = self.apply(&caller, "a transaction, or an entry that ends,", target, transaction).await?;
+            let applied = self.apply(&caller, target, transaction).await?;
             let result = |it: &ChangeResult| v1::ChangeResult { previous_revision: it.previous.0, sum: it.sum };
             Ok(v1::TransactResponse {
                 revision: applied.revision.0,
@@ -103,18 +102,16 @@ impl Ops {
         .await
     }
 
-    /// Validates and writes a transaction. `feature` names it while the cluster is too old for it.
+    /// Validates and writes a transaction.
     async fn apply(
         &self,
         caller: &Caller,
-        feature: &str,
         Target { map, partition_group, mut fence, owner }: Target,
         mut transaction: Transaction,
     ) -> Result<TransactionResult> {
         let (backend, deadline) = (self.backend(), caller.deadline);
         let location = self.locate(PrimitiveKind::Map, &map, &partition_group)?;
         validate::transaction(&transaction)?;
-        self.require_version(feature, version::TRANSACTIONS)?;
         self.require_version("touch_ttl_ms: an entry with a part of its time to live", transaction.version())?;
         let owner = owner.filter(|_| backend.router.machine_version() >= version::SUBSESSIONS);
         let owner = owner.map(|name| self.inner.entry_owners.enter(&name)).transpose()?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_core::command::{EventKind, GroupView, MapEvent, Query, WatchScope, number_in};
 use coterie_core::limits::{DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, LOCK_WAIT_MS_MAX};
-use coterie_core::{ErrorCode, MemberId, PrimitiveKind, Rejection, validate, version};
+use coterie_core::{ErrorCode, MemberId, PrimitiveKind, Rejection, validate};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +68,6 @@ impl Ops {
             let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
             validate::key("key", &key)?;
             let request = PermitRequest::new(permits.max(1), limit, period_ms)?.waiting(wait_ms.min(LOCK_WAIT_MS_MAX));
-            ops.require_version("a wait for permits", version::PERMIT_QUEUES)?;
             ops.resolve_fence(&mut fence, deadline).await?;
 
             let location = ops.backend().router.record(location, deadline).await?;

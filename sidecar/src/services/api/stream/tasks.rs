@@ -33,7 +33,7 @@ impl OperationStream {
             let ops = self.ops.clone();
             return self.await_submission(id, bytes, async move { ops.submit_task(Ok(call), request).await });
         };
-        match PendingSubmission::prepare(&self.ops, address, request) {
+        match PendingSubmission::prepare(address, request) {
             Ok((command, pending)) => {
                 self.batches.add_write(&group.partition, ticket, command, PendingWrite::Submission(pending));
             }

@@ -8,12 +8,13 @@ use coterie_conformance::harness::{member_names, prepare_cluster, start};
 use coterie_conformance::tenants::start_client;
 use coterie_conformance::wait::unix_ms;
 use coterie_conformance::{eventually, run};
-use coterie_core::version::MACHINE_VERSION;
+use coterie_core::version::{MACHINE_VERSION, OLDEST_SERVED};
 use coterie_proto::admin;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::recording::{get, includes, items, send, stored, text, unpack};
+use crate::versions::CAP;
 
 const MEMBERS: [usize; 3] = [0, 1, 2];
 /// Each kind of state exists under both names. The first was written before the snapshots, and the second after them.
@@ -41,6 +42,42 @@ fn the_killed_members_of_77f2ad53_continue_without_loss() {
 }
 
 #[test]
+fn the_data_of_each_release_opens_whole_while_one_member_stays_down() {
+    run(async {
+        for commit in ["c794394", "74ec68a", "eeb1d3f", "77f2ad53"] {
+            let release = Release::prepare(commit);
+            unpack(&stored(commit, "tar.xz"), release.cluster.home());
+            start(&release.cluster, [0, 1]).await;
+            release.assert_load("acknowledged").await;
+            release.assert_numbers_rise().await;
+        }
+    });
+}
+
+#[test]
+fn a_capped_cluster_with_old_data_names_the_member_that_it_waits_for() {
+    run(async {
+        let mut release = Release::prepare("74ec68a");
+        let cluster = &mut release.cluster;
+        unpack(&stored("74ec68a", "tar.xz"), cluster.home());
+        cluster.set_variable(CAP, &OLDEST_SERVED.to_string());
+        [0, 1].into_iter().try_for_each(|member| cluster.spawn(member)).expect("start");
+
+        let url = format!("{}/v1/maps/log/entries/token", cluster.endpoint(0));
+        eventually("the error names the member", || async {
+            let response = coterie_workloads::http::client().get(&url).send().await.map_err(|it| it.to_string())?;
+            let (status, text) = (response.status(), response.text().await.expect("a body"));
+            assert_eq!(status, 503, "{text}");
+            if text.contains("member-3") && text.contains("with this release") { Ok(()) } else { Err(text) }
+        })
+        .await;
+
+        start(cluster, [2]).await;
+        release.assert_load("acknowledged").await;
+    });
+}
+
+#[test]
 fn a_backup_of_74ec68a_is_restored_whole() {
     run(restore_backup("74ec68a"));
 }
@@ -60,7 +97,7 @@ async fn continue_members(commit: &str) {
     unpack(&stored(commit, "tar.xz"), release.cluster.home());
     start(&release.cluster, MEMBERS).await;
 
-    // The release's client sidecars are still registered, which keeps its machine version and their claims.
+    // The release's client sidecars are still registered, which keeps their claims.
     let registered = get(&release.cluster, "status").await;
     for identity in items(&release.recorded["clients"]) {
         let name = client_name(identity);

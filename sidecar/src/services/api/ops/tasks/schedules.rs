@@ -5,7 +5,7 @@ use coterie_core::command::{
 };
 use coterie_core::due_times::DueTimes;
 use coterie_core::limits::ATTEMPTS_DEFAULT;
-use coterie_core::{validate, version};
+use coterie_core::validate;
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 
@@ -15,19 +15,12 @@ use crate::applications::tasks::QueueAddress;
 use crate::base::rejections::invalid;
 use crate::services::api::call::ParsedMetadata;
 
-const FEATURE: &str = "a schedule";
-
 impl Ops {
     /// Creates or replaces a schedule.
     pub async fn set_schedule(&self, call: ParsedMetadata, request: v1::SetScheduleRequest) -> Result<v1::Schedule> {
         self.run("set_schedule", call, OperationClass::Ordinary, async |caller| {
             let (spec, forbid_overlap) = (Box::new(spec(&request)?), request.forbid_overlap);
-            let op = if forbid_overlap {
-                self.require_version("forbid_overlap: a schedule without overlap", version::EXCLUSIVE_SCHEDULES)?;
-                ScheduleOp::SetExclusive(spec)
-            } else {
-                ScheduleOp::Set(spec)
-            };
+            let op = if forbid_overlap { ScheduleOp::SetExclusive(spec) } else { ScheduleOp::Set(spec) };
 
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             let router = &self.backend().router;
@@ -76,7 +69,6 @@ impl Ops {
     ) -> Result<v1::ListSchedulesResponse> {
         self.run("list_schedules", call, OperationClass::Ordinary, async |caller| {
             validate::label("after", &request.after)?;
-            self.require_version(FEATURE, version::SCHEDULES)?;
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             let query =
                 Query::Schedules { queue: address.queue, after: request.after, limit: page_limit(request.limit)? };
@@ -91,7 +83,6 @@ impl Ops {
 
     async fn change_schedule(&self, caller: &Caller, queue: QueueAddress, name: &str, op: ScheduleOp) -> Result<Reply> {
         validate::name("schedule", name)?;
-        self.require_version(FEATURE, version::SCHEDULES)?;
         let command = Command::Schedule { queue: queue.queue, name: name.into(), op };
         Ok(self.backend().router.write(caller.request, &queue.partition, command, caller.deadline).await?.1)
     }

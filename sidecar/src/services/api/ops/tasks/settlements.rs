@@ -2,7 +2,7 @@
 //! stream can write many at once.
 
 use coterie_core::command::{AttemptError, Command, QueueOp, Reply, RetryPolicy, Settlement, TaskTimes};
-use coterie_core::{ErrorCode, Revision, TaskId, validate, version};
+use coterie_core::{ErrorCode, Revision, TaskId, validate};
 use coterie_proto::v1;
 
 use super::{OperationClass, Ops, Result, task, unexpected_reply};
@@ -83,20 +83,6 @@ fn retry_policy(requested: v1::RetryPolicy) -> RetryPolicy {
     }
 }
 
-/// Returns the requeue for a cluster that keeps no reasons and applies no policies.
-fn without_reason(ops: &Ops, error: &AttemptError) -> Result<Settlement> {
-    match error.retry {
-        None => Ok(Settlement::Requeued),
-        Some(policy) if policy == RetryPolicy::fixed(policy.first_pause_ms) => {
-            Ok(Settlement::Delayed { delay_ms: policy.first_pause_ms })
-        }
-        Some(_) => {
-            ops.require_version("a requeue with a retry policy", version::DELIVERY_DETAILS)?;
-            Ok(Settlement::Errored(Box::new(error.clone())))
-        }
-    }
-}
-
 /// A settlement whose command is being written. Dropping it tells the consumer's feed, so a cancelled call does that too.
 pub(in crate::services::api) struct PendingSettlement {
     tasks: Tasks,
@@ -125,12 +111,6 @@ impl PendingSettlement {
     ) -> Result<(Command, Self)> {
         let (task, attempt, settlement) =
             (held_task(request.task, request.attempt)?, request.attempt, request.settlement?);
-        let settlement = match settlement {
-            Settlement::Errored(error) if ops.backend().router.machine_version() < version::DELIVERY_DETAILS => {
-                without_reason(ops, &error)?
-            }
-            other => other,
-        };
         let command = address.command(QueueOp::Settle { task, attempt, settlement });
         Ok((command, Self { tasks: ops.backend().tasks.clone(), address, task, attempt, is_settled: false }))
     }

@@ -6,7 +6,7 @@ use coterie_core::command::{
     Addressee, AwaitMode, Command, QueueOp, Refusal, Reply, Submission, TaskResult, TaskStatus, TaskTimes,
 };
 use coterie_core::limits::{ATTEMPTS_DEFAULT, SEQUENCE_ATTEMPTS_DEFAULT};
-use coterie_core::{ErrorCode, MemberId, Rejection, TaskId, names, validate, version};
+use coterie_core::{ErrorCode, MemberId, Rejection, TaskId, names, validate};
 use coterie_proto::v1;
 
 use super::{OperationClass, Ops, Result, read_state, unexpected_reply};
@@ -33,11 +33,10 @@ impl PendingSubmission {
 
     /// Validates a request and returns its command.
     pub(in crate::services::api) fn prepare(
-        ops: &Ops,
         address: QueueAddress,
         request: v1::SubmitRequest,
     ) -> Result<(Command, Self)> {
-        let (detached, sequence) = (request.detached, sequence(ops, &request)?);
+        let (detached, sequence) = (request.detached, sequence(&request)?);
         let submission = submission(request)?;
         let waits = !detached && submission.awaits != AwaitMode::Nothing;
         let (wants_reply, is_delayed) = (submission.awaits == AwaitMode::Reply, submission.times.delay_ms > 0);
@@ -149,7 +148,7 @@ impl Ops {
             let Backend { router, tasks, .. } = &**self.backend();
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             router.check_queue_name(&address.partition, &address.queue, caller.deadline).await?;
-            let (command, pending) = PendingSubmission::prepare(self, address, request)?;
+            let (command, pending) = PendingSubmission::prepare(address, request)?;
             tasks.await_departures(&pending.address, caller.deadline).await;
             let (_, reply) = router.write(caller.request, &pending.address.partition, command, caller.deadline).await?;
             pending.finish(self, reply, caller.deadline).await
@@ -170,7 +169,7 @@ pub(super) fn priority(given: u32) -> Result<u8> {
 }
 
 /// Validates the `sequence` of a request. Two spellings of one name would be two sequences, whose tasks run side by side.
-fn sequence(ops: &Ops, request: &v1::SubmitRequest) -> Result<Option<Arc<str>>> {
+fn sequence(request: &v1::SubmitRequest) -> Result<Option<Arc<str>>> {
     if request.sequence.is_empty() {
         return Ok(None);
     }
@@ -180,7 +179,6 @@ fn sequence(ops: &Ops, request: &v1::SubmitRequest) -> Result<Option<Arc<str>>> 
     if request.everyone {
         return Err(Refusal::BroadcastInSequence.into());
     }
-    ops.require_version("sequence: a task in a sequence", version::SEQUENCES)?;
     Ok(Some(request.sequence.as_str().into()))
 }
 

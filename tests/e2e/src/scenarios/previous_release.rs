@@ -1,4 +1,4 @@
-//! The upgrade from the first release, with its chart, operator, sidecars, application and example manifest.
+//! The upgrade from the previous release, with its chart, operator, sidecars, application and example manifest.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,17 +20,20 @@ use crate::process;
 
 /// Clusters of one member, in the order of their upgrade. Nothing keeps their machine version from rising.
 const OTHERS: [&str; 2] = ["billing", "search"];
-/// The image in the first release's examples.
+/// The previous release's machine version.
+const MACHINE_VERSION: i64 = 13;
+/// The image in the previous release's examples.
 const EXAMPLE_IMAGE: &str = concat!("ghcr.io/coterie-dev/coterie", ":0.1.0");
 
-pub(super) fn first_release_upgraded(context: &Context<'_>) -> Result<()> {
-    let result = start_first_release(context).and_then(|fixture| with_clients(context, &fixture, upgrade_and_go_back));
+pub(super) fn previous_release_upgraded(context: &Context<'_>) -> Result<()> {
+    let result =
+        start_previous_release(context).and_then(|fixture| with_clients(context, &fixture, upgrade_and_go_back));
     // The other scenarios need this tree's operator and image.
     let restored = context.installation.install(&["sidecar.image.tag="]);
     result.and(restored.map(drop))
 }
 
-fn start_first_release<'a>(context: &'a Context<'a>) -> Result<Fixture<'a>> {
+fn start_previous_release<'a>(context: &'a Context<'a>) -> Result<Fixture<'a>> {
     let directory = build()?;
     let image = context.installation.image_of_programs(&directory)?;
     context.installation.purge()?;
@@ -45,11 +48,11 @@ fn start_first_release<'a>(context: &'a Context<'a>) -> Result<Fixture<'a>> {
     for name in OTHERS {
         context.kube.wait_condition((CLUSTERS, name), "Ready", "True", READY_TIMEOUT)?;
     }
-    context.step(&format!("the first release runs three Clusters with {image}"));
+    context.step(&format!("the previous release runs three Clusters with {image}"));
     Fixture::applied(context)
 }
 
-/// Builds the first release's programs, and returns their directory.
+/// Builds the previous release's programs, and returns their directory.
 fn build() -> Result<PathBuf> {
     let mut make = Command::new("make");
     let output =
@@ -86,8 +89,8 @@ fn upgrade_and_go_back(
     ensure!(fixture.pods()? == before, "the pods of the paused Cluster were replaced");
     step("the chart and two Clusters are upgraded")?;
 
-    patch_spec(context, json!({"paused": false, "sidecar": {"maxMachineVersion": 1}}))?;
-    ensure!(wait_image(context, CLUSTER, new)? == Some(1), "the machine version rose above its limit");
+    patch_spec(context, json!({"paused": false, "sidecar": {"maxMachineVersion": MACHINE_VERSION}}))?;
+    ensure!(wait_image(context, CLUSTER, new)? == Some(MACHINE_VERSION), "the machine version rose above its limit");
     step("the Cluster under load is upgraded, with the way back open")?;
 
     let (_, tag) = old.rsplit_once(':').context("the image has no tag")?;
@@ -102,11 +105,10 @@ fn upgrade_and_go_back(
             cluster["status"]
         );
     }
-    step(&format!("it is back on the first release:\n{}", page.run(context, "Follow the upgrade")?))?;
+    step(&format!("it is back on the previous release:\n{}", page.run(context, "Follow the upgrade")?))?;
 
     context.installation.install(&["sidecar.image.tag="])?;
     wait_image(context, CLUSTER, new)?;
-    clients.excuse_first_release();
     patch_spec(context, json!({"sidecar": {"maxMachineVersion": null}}))?;
     fixture.wait_ready()?;
     wait_upgraded(context, new)?;
@@ -129,11 +131,11 @@ fn wait_image(context: &Context<'_>, name: &str, image: &str) -> Result<Option<i
     })
 }
 
-/// Waits until a Cluster's machine version is above the first release's, and returns it.
+/// Waits until a Cluster's machine version is above the previous release's, and returns it.
 fn wait_raised(context: &Context<'_>, name: &str) -> Result<i64> {
     poll::until(&format!("the machine version of {name} to rise"), READY_TIMEOUT, || {
         let version = context.kube.get(CLUSTERS, name)?["status"]["machineVersion"].as_i64();
-        version.filter(|version| *version > 1).with_context(|| format!("it is {version:?}"))
+        version.filter(|version| *version > MACHINE_VERSION).with_context(|| format!("it is {version:?}"))
     })
 }
 
