@@ -98,6 +98,11 @@ fn describe<'a>(
         return Err(format!("must be followed by `// {TAG}` and one of {:?}", POLICIES.map(|(name, ..)| name)));
     };
 
+    let lane = lane.unwrap_or(usual_lane);
+    if POLICIES.iter().all(|(.., known)| *known != lane) {
+        return Err(format!("names the lane `{lane}`, which no policy has"));
+    }
+
     let fields = fields_of(file, &format!("Calls `{service}.{}`", rpc.name()));
     if fields.is_some_and(|[request, _]| request.type_name() != rpc.input_type()) {
         return Err("has another request than its field of `Operation`".to_owned());
@@ -105,7 +110,7 @@ fn describe<'a>(
     if fields.is_some_and(|[_, result]| result.type_name() != rpc.output_type()) {
         return Err("has another response than its field of `Result`".to_owned());
     }
-    Ok(Method { service, rpc, policy, go_policy, lane: lane.unwrap_or(usual_lane).to_owned(), fields })
+    Ok(Method { service, rpc, policy, go_policy, lane: lane.to_owned(), fields })
 }
 
 /// Finds the field of `Operation` whose comment has `phrase`, and the field of `Result` that answers it.

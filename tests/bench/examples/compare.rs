@@ -14,7 +14,7 @@ use coterie_bench::clients::{IN_FLIGHT, Program};
 use coterie_bench::load::MEMBERS;
 use coterie_bench::machine::{self, Device};
 use coterie_bench::measure::{self, Settings};
-use coterie_bench::results::Op;
+use coterie_bench::results::{self, Op};
 use coterie_bench::system::coterie::Members;
 use coterie_bench::system::{Cluster, Setup, Storage};
 use coterie_core::config::builder::Timing;
@@ -176,7 +176,7 @@ async fn round(builds: [&Build; 2]) -> Result<Vec<Figure>> {
 fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+    results::median(&values).expect("there is at least one round")
 }
 
 fn table(rounds: &[Vec<Figure>]) -> Table {

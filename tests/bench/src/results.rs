@@ -298,7 +298,7 @@ fn sorted(mut values: Vec<f64>) -> Vec<f64> {
 }
 
 /// Returns the median. For an even count, that is the mean of the two middle values.
-fn median(sorted: &[f64]) -> Option<f64> {
+pub fn median(sorted: &[f64]) -> Option<f64> {
     let half = sorted.len() / 2;
     match (sorted.len(), sorted.len() % 2) {
         (0, _) => None,
