@@ -125,7 +125,7 @@ pub const ENTRY_TIME_LOST_MS_MAX: u64 = 1_000;
 
 /// The held locks of one partition. Free locks take no memory. Exceeded: `limit_reached`.
 pub const LOCKS_MAX: usize = 100_000;
-/// The waiters of one lock. A view of its queue stays small. Exceeded: `limit_reached`.
+/// The waiters of one lock. A view of its queue stays small. Exceeded: a caller waits at its sidecar for a place.
 pub const LOCK_WAITERS_MAX: usize = 1_000;
 /// The shares of one lock, held or waiting. Exceeded: `limit_reached`.
 pub const LOCK_SHARES_MAX: usize = 10_000;

@@ -18,7 +18,7 @@
 //! **A stop** closes the session, which releases all tokens. It first waits until every holder's promise has ended or
 //! the holder has released the lock ([`Locks::wait_out`]).
 
-mod entry_turns;
+mod entering;
 mod orphans;
 mod requesters;
 mod requests;
@@ -39,7 +39,7 @@ use scopeguard::ScopeGuard;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use self::entry_turns::EntryTurns;
+use self::entering::Turns;
 use self::orphans::Sweeps;
 pub use self::requesters::Requester;
 use self::requests::{TrackedRequest, TrackedRequests};
@@ -48,7 +48,7 @@ use crate::applications::liveness::Liveness;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::{HeldClaim, Session, Sessions};
 use crate::base::deadline::Deadline;
-use crate::base::limits::{HOLDER_CHECK_MS_MAX, HOLDER_WATCHES_MAX};
+use crate::base::limits::{HOLDER_CHECK_MS_MAX, HOLDER_WATCHES_MAX, WAITERS_ENTERING_MAX};
 use crate::base::rejections::unexpected_reply;
 use crate::routing::router::Router;
 
@@ -69,7 +69,9 @@ struct Inner {
     /// Notified when an entry leaves `tokens`.
     token_removed: Notify,
     holder_watches: Semaphore,
-    entry_turns: EntryTurns,
+    entry_turns: Turns<PartitionId, WAITERS_ENTERING_MAX>,
+    /// The waiters for which the queue of their lock has no place.
+    overflow: Turns<(PartitionId, LockName), 1>,
     sweeps: Sweeps,
 }
 
@@ -304,7 +306,8 @@ impl Locks {
             promise_limit,
             token_removed,
             holder_watches: Semaphore::new(HOLDER_WATCHES_MAX),
-            entry_turns: EntryTurns::default(),
+            entry_turns: Turns::new(),
+            overflow: Turns::new(),
             sweeps: Sweeps::default(),
         }))
     }
@@ -316,14 +319,8 @@ impl Locks {
     /// was granted the lock before and it was released; any rejection from the partition.
     pub async fn acquire(&self, acquire: LockRequest) -> Result<LockGuard, Rejection> {
         let env = &self.0.env;
-        let (request, deadline, until) = (acquire.request, acquire.deadline, Deadline::after_ms(env, acquire.wait_ms));
-        let turn = match acquire.wait_ms {
-            0 => None,
-            _ => Some(self.0.entry_turns.take(&acquire.partition, deadline.remaining(env)).await?),
-        };
-        let claim = LockClaim { locks: self.clone(), acquire, tracked: None };
-        let (guard, state, session) = self.0.sessions.claim(claim, Some(request), deadline).await?;
-        drop(turn);
+        let (deadline, until) = (acquire.deadline, Deadline::after_ms(env, acquire.wait_ms));
+        let (guard, state, session) = self.enter_queue(acquire, until).await?;
 
         let granted = async {
             if state == LockRequestState::Waiting {

@@ -26,6 +26,7 @@ use super::context::ApplyContext;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{EventKind, LockEvent, LockHolder, LockHolders, LockLeaveReason, LockView, Share};
 use crate::ids::{LockName, MemberName, Revision, SessionId, TERM_BITS, Token};
+use crate::limits::LOCK_WAITERS_MAX;
 use crate::version;
 
 mod commands;
@@ -161,9 +162,21 @@ pub fn generation_of(token: Token) -> u64 {
     token.0 >> TERM_BITS
 }
 
+const QUEUE_FULL: &str = " waiters, which is the limit; retry later";
+
 /// Returns `lock_held`.
 pub fn held_error(name: &LockName) -> Rejection {
     Rejection::new(ErrorCode::LockHeld, format!("lock `{name}` is held by another: ask again, or wait for it"))
+}
+
+/// Returns the rejection of a waiter for which a lock's queue has no place.
+fn queue_full_error(name: &LockName) -> Rejection {
+    Rejection::new(ErrorCode::LimitReached, format!("lock `{name}` has {LOCK_WAITERS_MAX}{QUEUE_FULL}"))
+}
+
+/// Returns whether a rejection says that a lock's queue is full. Other limits have the same code.
+pub fn is_queue_full(rejection: &Rejection) -> bool {
+    rejection.code == ErrorCode::LimitReached && rejection.message.ends_with(QUEUE_FULL)
 }
 
 /// Returns `token_unknown`.

@@ -204,8 +204,7 @@ fn check_can_enqueue(
         return Err(held_error(name));
     }
     if lock.waiters() >= LOCK_WAITERS_MAX {
-        let message = format!("lock `{name}` has {LOCK_WAITERS_MAX} waiters, which is the limit; retry later");
-        return Err(limit_reached(message));
+        return Err(super::queue_full_error(name));
     }
     if share.is_some() && lock.queue.len() >= LOCK_SHARES_MAX {
         let message = format!("lock `{name}` has {LOCK_SHARES_MAX} shares, which is the limit; release some");
