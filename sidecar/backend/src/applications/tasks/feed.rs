@@ -101,8 +101,8 @@ pub(super) struct LocalConsumer {
 #[derive(Clone, Copy)]
 pub(super) struct DeliveredAttempt {
     attempt: u32,
-    /// The task's hold time; `None` if the partition was too old to tell it when the consumer registered.
-    pub(super) hold_ms: Option<u64>,
+    /// The task's hold time; 0 for none.
+    pub(super) hold_ms: u64,
     pub(super) delivered_at: Instant,
     /// Until when the attempt is promised to the consumer, in monotonic milliseconds; 0 if there is no promise.
     pub(super) promised_until_ms: u64,
@@ -151,7 +151,7 @@ impl LocalConsumer {
             liveness.restart();
         }
 
-        let hold_ms = (details.attempts_max > 0).then_some(details.hold_ms);
+        let hold_ms = details.hold_ms;
         let delivered =
             DeliveredAttempt { attempt: delivery.attempt, hold_ms, delivered_at: Instant::now(), promised_until_ms: 0 };
         match self.delivered.entry(delivery.task) {

@@ -1,5 +1,5 @@
 //! Takes the starts and heartbeats of consumers, and reports them to the partition when
-//! [they are due](super::started_attempts).
+//! [they are due](super::started_attempts). The partition alone decides whether a task counts as started.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Tasks {
     /// Records that a local consumer begins an attempt. Only a start that comes late waits for the partition.
     ///
     /// # Errors
-    /// `task_unknown` if no local consumer has it; `not_in_this_version`; any rejection from the partition.
+    /// `task_unknown` if no local consumer has it; any rejection from the partition.
     pub async fn start(&self, address: &QueueAddress, attempt: Attempt, deadline: Deadline) -> Result<(), Rejection> {
         let Some(late_consumer) = self.record_start(address, attempt)? else { return Ok(()) };
 
@@ -69,12 +69,8 @@ impl Tasks {
             );
             Rejection::new(ErrorCode::TaskUnknown, message)
         })?;
-        let hold_ms = delivered.hold_ms.ok_or_else(|| {
-            let message = "a start needs a consumer that registered at machine version 9: finish upgrading all members, \
-                           and consume again";
-            Rejection::new(ErrorCode::NotInThisVersion, message)
-        })?;
 
+        let hold_ms = delivered.hold_ms;
         local.confirm(hold_ms);
         local.started.start((task, attempt), hold_ms, self.0.env.clock.monotonic_ms());
         if !std::mem::replace(&mut local.started.has_reporter, true) {
