@@ -457,7 +457,7 @@ impl Queue {
             consumer.bytes -= bytes;
             consumer.deliveries.remove(task_id);
         });
-        self.advance(context, consumer, 0);
+        self.resume_consumer(context, consumer);
         self.tasks.get_mut(&task_id)
     }
 

@@ -13,7 +13,7 @@
 
 use coterie_mutants::{Mutant, is_on};
 
-use super::deliveries::{OpenDelivery, Progress};
+use super::deliveries::Verdict;
 use super::{ConsumerLosses, Queue, Task, TaskState, after};
 use crate::ids::{ConsumerId, QueueId, Revision, SessionId, TaskId};
 use crate::limits::{
@@ -68,21 +68,21 @@ impl Task {
         self.losses.doubtful = self.losses.doubtful.min(DOUBTFUL_ATTEMPTS_MAX);
     }
 
-    fn count_loss(&mut self, progress: Progress, may_park: bool) {
-        if progress == Progress::Begun || !may_park {
+    fn count_loss(&mut self, verdict: Verdict, may_park: bool) {
+        if verdict == Verdict::Begun || !may_park {
             self.forget_parkings();
         }
         let spared = DOUBTFUL_ATTEMPTS_MAX + if may_park { PARKINGS_MAX } else { 0 };
-        match progress {
-            Progress::Presumed if self.losses.doubtful < spared => {
+        match verdict {
+            Verdict::Doubtful if self.losses.doubtful < spared => {
                 self.losses.doubtful += 1;
                 self.refund_attempt();
             }
-            Progress::Presumed | Progress::Begun => {
+            Verdict::Doubtful | Verdict::Begun => {
                 let doubtful = std::mem::take(&mut self.losses.doubtful);
                 self.attempts_until = self.attempts_until.saturating_sub(doubtful.into());
             }
-            Progress::Buffered | Progress::Stranded | Progress::Overdue => self.refund_attempt(),
+            Verdict::Untouched | Verdict::Waiting => self.refund_attempt(),
         }
     }
 }
@@ -102,28 +102,23 @@ impl Queue {
     /// Stops deliveries to a consumer that has stopped, and counts the attempts of the tasks that it holds. Its sidecar
     /// passed on the deliveries up to `received`; `None` if the session is lost.
     pub(super) fn end_consumer(&mut self, context: &ApplyContext, id: ConsumerId, received: Option<Revision>) {
-        let (mut held, mut reports_starts) = (Vec::<OpenDelivery>::new(), false);
+        let (mut verdicts, mut is_crash) = (Vec::new(), false);
         self.update_consumer(id, |consumer| {
             consumer.credit = 0;
-            reports_starts = consumer.mode.reports_starts;
-            held.extend(std::mem::take(&mut consumer.deliveries).held());
+            (verdicts, is_crash) = std::mem::take(&mut consumer.deliveries).end(received, consumer.mode.reports_starts);
         });
-        let may_have_arrived = |open: &OpenDelivery| received.is_none_or(|received| open.revision <= received);
-        let is_crash = held.iter().any(|open| open.progress == Progress::Begun && may_have_arrived(open));
+
         let may_park = context.version >= version::PARKED_TASKS && received.is_some();
-        for open in &held {
-            let task = self.tasks.get_mut(&open.task).expect("consumers hold tasks that exist");
-            // A sidecar reports all starts before it reports the end of their consumer.
-            let is_unstarted = reports_starts && received.is_some() && open.progress != Progress::Begun;
-            if !may_have_arrived(open) || is_unstarted {
+        for (task_id, verdict) in verdicts {
+            let task = self.tasks.get_mut(&task_id).expect("consumers hold tasks that exist");
+            if verdict == Verdict::Untouched {
                 task.refund_attempt();
                 continue;
             }
             if is_crash || task.losses.crashes > 0 {
                 task.losses.crashes = task.losses.crashes.saturating_add(1);
             }
-            let is_unconfirmed = received.is_none() && !reports_starts && open.progress == Progress::Begun;
-            task.count_loss(if is_unconfirmed { Progress::Presumed } else { open.progress }, may_park);
+            task.count_loss(verdict, may_park);
         }
     }
 

@@ -1,4 +1,7 @@
-//! Tracks which of its tasks a consumer has begun. Only those use up hold time and attempts.
+//! Decides which of its tasks a consumer has begun. Only those use up hold time and attempts.
+//!
+//! No other module sees a delivery's progress. [`super::progress`] sets the timers that this module returns, and
+//! [`super::attempts`] counts attempts by its [`Verdict`]. A sidecar only reports what its workers say.
 //!
 //! For a consumer that does not report its starts, the machine infers them. It assumes that the consumer begins tasks in the
 //! order of delivery, one at a time or in parallel.
@@ -24,7 +27,7 @@ use crate::ids::{Revision, TaskId};
 
 /// A consumer's progress on one delivery; see the table above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Progress {
+enum Progress {
     Buffered,
     Stranded,
     Presumed,
@@ -32,32 +35,111 @@ pub(super) enum Progress {
     Overdue,
 }
 
+/// Whether a consumer that has ended had begun a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The task never reached the consumer, or the consumer's reports rule a start out.
+    Untouched,
+    /// The task waited behind another one. A parallel consumer may have begun it all the same.
+    Waiting,
+    Doubtful,
+    Begun,
+}
+
+/// The tasks whose hold timer starts (`true`) or stops.
+pub(super) type TimerChanges = Vec<(TaskId, bool)>;
+
 /// A delivery that its consumer has not settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct OpenDelivery {
-    pub(super) task: TaskId,
-    pub(super) attempt: u32,
+struct OpenDelivery {
+    task: TaskId,
+    attempt: u32,
     /// The revision that delivered it.
-    pub(super) revision: Revision,
-    pub(super) progress: Progress,
+    revision: Revision,
+    progress: Progress,
     /// The hold times that have passed since it became stranded.
-    pub(super) stranded_holds: u8,
+    stranded_holds: u8,
 }
 
 /// The unsettled deliveries of one consumer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::machine) struct Deliveries {
     /// In the order of delivery. The consumer's credit bounds the length.
-    pub(super) open: VecDeque<OpenDelivery>,
+    open: VecDeque<OpenDelivery>,
     /// The last revision at which the consumer settled or extended a task.
-    pub(super) last_report: Revision,
+    last_report: Revision,
     /// Until this time the consumer gets no task beside the suspect one that it holds.
     pub(super) isolated_until_ms: Option<u64>,
 }
 
 impl Deliveries {
-    /// Iterates over the deliveries whose tasks the consumer still holds.
-    pub(super) fn held(&self) -> impl Iterator<Item = &OpenDelivery> {
+    /// Records the attempts that the consumer has held since machine version 1.
+    pub(super) fn adopt(&mut self, held: impl Iterator<Item = (TaskId, u32)>) {
+        let (revision, progress) = (Revision(0), Progress::Presumed);
+        let open = |(task, attempt)| OpenDelivery { task, attempt, revision, progress, stranded_holds: 0 };
+        self.open = held.map(open).collect();
+    }
+
+    /// Records a new delivery.
+    pub(super) fn push(
+        &mut self,
+        task: TaskId,
+        attempt: u32,
+        revision: Revision,
+        reports_starts: bool,
+    ) -> TimerChanges {
+        // A consumer that settles its last task and then stops still receives the next task from that same command.
+        let is_begun = self.is_empty() && self.last_report != revision && !reports_starts;
+        self.open.push_back(OpenDelivery { task, attempt, revision, progress: Progress::Buffered, stranded_holds: 0 });
+        self.advance(usize::from(is_begun), reports_starts)
+    }
+
+    /// Records that the consumer settles or extends an attempt, and so has begun it.
+    pub(super) fn report(
+        &mut self,
+        task: TaskId,
+        attempt: u32,
+        revision: Revision,
+        reports_starts: bool,
+    ) -> TimerChanges {
+        let Some(position) = self.position(task, attempt) else { return Vec::new() };
+        self.last_report = revision;
+        self.advance(position + 1, reports_starts)
+    }
+
+    /// Moves on to the next task after one has left the consumer.
+    pub(super) fn resume(&mut self, reports_starts: bool) -> TimerChanges {
+        self.advance(0, reports_starts)
+    }
+
+    /// Judges the tasks of a consumer that has ended. Its sidecar passed on the deliveries up to `received`; `None` if the
+    /// session is lost. Also returns whether the consumer ended in the middle of a task.
+    pub(super) fn end(self, received: Option<Revision>, reports_starts: bool) -> (Vec<(TaskId, Verdict)>, bool) {
+        let may_have_arrived = |open: &OpenDelivery| received.is_none_or(|received| open.revision <= received);
+        let is_crash = self.held().any(|open| open.progress == Progress::Begun && may_have_arrived(open));
+
+        let verdict = |open: &OpenDelivery| match open.progress {
+            _ if !may_have_arrived(open) => Verdict::Untouched,
+            Progress::Begun if received.is_none() && !reports_starts => Verdict::Doubtful,
+            Progress::Begun => Verdict::Begun,
+            // A sidecar reports all starts before it reports the end of their consumer.
+            _ if reports_starts && received.is_some() => Verdict::Untouched,
+            Progress::Presumed => Verdict::Doubtful,
+            Progress::Buffered | Progress::Stranded | Progress::Overdue => Verdict::Waiting,
+        };
+        (self.held().map(|open| (open.task, verdict(open))).collect(), is_crash)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Iterates over the tasks that the consumer still holds.
+    pub(super) fn held_tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.held().map(|open| open.task)
+    }
+
+    fn held(&self) -> impl Iterator<Item = &OpenDelivery> {
         self.open.iter().filter(|open| open.progress != Progress::Overdue)
     }
 
@@ -74,8 +156,9 @@ impl Deliveries {
         self.open.iter().position(|open| (open.task, open.attempt) == (task, attempt))
     }
 
-    pub(super) fn has_begun(&self, task: TaskId) -> bool {
-        self.open.iter().any(|open| open.task == task && open.progress == Progress::Begun)
+    /// Returns whether the consumer's reports rule out that it has begun a task.
+    pub(super) fn is_unstarted(&self, task: TaskId, reports_starts: bool) -> bool {
+        reports_starts && !self.open.iter().any(|open| open.task == task && open.progress == Progress::Begun)
     }
 
     /// Takes back the inference that tasks are begun. Their timers keep running, since the consumer may rely on them.
@@ -107,9 +190,8 @@ impl Deliveries {
         self.isolated_until_ms = None;
     }
 
-    /// Applies the table above, given that the consumer has reached the first `reached` deliveries. Returns the tasks whose timer
-    /// starts (`true`) or stops.
-    pub(super) fn advance(&mut self, reached: usize, reports_starts: bool) -> Vec<(TaskId, bool)> {
+    /// Applies the table above, given that the consumer has reached the first `reached` deliveries.
+    fn advance(&mut self, reached: usize, reports_starts: bool) -> TimerChanges {
         let mut timers = Vec::new();
         for position in (0..reached).rev() {
             let open = &mut self.open[position];

@@ -1,10 +1,10 @@
-//! Tracks deliveries and starts their hold timers, by the rules of [`super::deliveries`].
+//! Passes deliveries and reports to [`super::deliveries`], and sets the hold timers that it returns.
 
 use std::collections::BTreeSet;
 
-use super::deliveries::{Deliveries, OpenDelivery, Progress};
+use super::deliveries::{Deliveries, TimerChanges};
 use super::{Consumer, ConsumerMode, Queue, TaskState, after};
-use crate::ids::{ConsumerId, Revision, TaskId};
+use crate::ids::{ConsumerId, TaskId};
 use crate::machine::context::ApplyContext;
 
 impl Queue {
@@ -13,17 +13,15 @@ impl Queue {
         let task = self.tasks.get(&task_id).expect("the task was just delivered");
         let (attempt, isolation_ms) = (task.attempts, task.isolation_ms());
         let Consumer { deliveries, mode, .. } = self.consumers.get_mut(&by).expect("it was just given a task");
-        let is_alone = deliveries.open.is_empty();
-        // A consumer that settles its last task and then stops still receives the next task from that same command.
-        let is_begun = is_alone && deliveries.last_report != context.revision && !mode.reports_starts;
-        let (revision, progress) = (context.revision, Progress::Buffered);
-        deliveries.open.push_back(OpenDelivery { task: task_id, attempt, revision, progress, stranded_holds: 0 });
+        let is_alone = deliveries.is_empty();
+        let timers = deliveries.push(task_id, attempt, context.revision, mode.reports_starts);
+
         if is_alone && let Some(isolation_ms) = isolation_ms {
             self.update_consumer(by, |consumer| {
                 consumer.deliveries.isolated_until_ms = Some(after(context.time_ms, isolation_ms))
             });
         }
-        self.advance(context, by, usize::from(is_begun));
+        self.set_hold_timers(context, by, timers);
     }
 
     /// Records that a consumer works on these attempts, and restarts their hold times. Returns those that it does not hold.
@@ -48,18 +46,22 @@ impl Queue {
         lost
     }
 
-    /// Records that a consumer settles or extends an attempt, and so has begun it.
+    /// Records that a consumer settles or extends an attempt.
     pub(super) fn record_report(&mut self, context: &ApplyContext, by: ConsumerId, task_id: TaskId, attempt: u32) {
-        let Some(consumer) = self.consumers.get_mut(&by) else { return };
-        let Some(position) = consumer.deliveries.position(task_id, attempt) else { return };
-        consumer.deliveries.last_report = context.revision;
-        self.advance(context, by, position + 1);
+        let Some(Consumer { deliveries, mode, .. }) = self.consumers.get_mut(&by) else { return };
+        let timers = deliveries.report(task_id, attempt, context.revision, mode.reports_starts);
+        self.set_hold_timers(context, by, timers);
     }
 
-    /// Updates the progress and the timers of a consumer's tasks; see [`Deliveries::advance`].
-    pub(super) fn advance(&mut self, context: &ApplyContext, by: ConsumerId, reached: usize) {
-        let Some(consumer) = self.consumers.get_mut(&by) else { return };
-        for (task_id, runs) in consumer.deliveries.advance(reached, consumer.mode.reports_starts) {
+    /// Updates the timers of a consumer's tasks after one has left it.
+    pub(super) fn resume_consumer(&mut self, context: &ApplyContext, by: ConsumerId) {
+        let Some(Consumer { deliveries, mode, .. }) = self.consumers.get_mut(&by) else { return };
+        let timers = deliveries.resume(mode.reports_starts);
+        self.set_hold_timers(context, by, timers);
+    }
+
+    fn set_hold_timers(&mut self, context: &ApplyContext, by: ConsumerId, timers: TimerChanges) {
+        for (task_id, runs) in timers {
             self.set_hold_timer(context, by, task_id, runs);
         }
     }
@@ -76,12 +78,8 @@ impl Queue {
     /// Records the deliveries of machine version 1. Their timers keep running, since their consumers may rely on them.
     pub(super) fn adopt_deliveries(&mut self) {
         for consumer in self.consumers.values_mut() {
-            let (revision, progress) = (Revision(0), Progress::Presumed);
-            let open = |task: &TaskId| {
-                let attempt = self.tasks.get(task)?.attempts;
-                Some(OpenDelivery { task: *task, attempt, revision, progress, stranded_holds: 0 })
-            };
-            consumer.deliveries.open = consumer.held.iter().filter_map(open).collect();
+            let attempt = |task: &TaskId| Some((*task, self.tasks.get(task)?.attempts));
+            consumer.deliveries.adopt(consumer.held.iter().filter_map(attempt));
         }
     }
 
@@ -106,7 +104,7 @@ impl Queue {
     /// Restores a consumer's deliveries after the tasks. Returns `None` if they contradict what it holds.
     pub(in crate::machine) fn restore_deliveries(&mut self, id: ConsumerId, deliveries: Deliveries) -> Option<()> {
         let consumer = self.consumers.get_mut(&id)?;
-        let mut held: Vec<TaskId> = deliveries.held().map(|open| open.task).collect();
+        let mut held: Vec<TaskId> = deliveries.held_tasks().collect();
         held.sort_unstable();
         consumer.deliveries = deliveries;
         held.iter().eq(&consumer.held).then_some(())

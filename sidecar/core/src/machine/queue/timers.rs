@@ -106,7 +106,7 @@ impl Queue {
         let task = self.tasks.get_mut(&task_id).expect("a timer belongs to a task");
         let (attempt, bytes, member) = (task.attempts, task.value.len(), task.member);
         let Consumer { deliveries, mode, .. } = self.consumers.get_mut(&by).expect("consumers that hold tasks exist");
-        let is_unstarted = mode.reports_starts && !deliveries.has_begun(task_id);
+        let is_unstarted = deliveries.is_unstarted(task_id, mode.reports_starts);
         if let Some(holds) = deliveries.count_stranded_hold(task_id) {
             let could_take = |other: &Consumer| match other.deliveries.is_stalled() {
                 _ if member.is_some() && other.member != member => false,
