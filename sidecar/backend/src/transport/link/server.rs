@@ -109,7 +109,8 @@ pub(crate) fn serve<S: LinkHandler>(
 
 /// The server side of one link.
 pub(crate) struct LinkServer<S> {
-    service: S,
+    /// Each call in flight shares it.
+    service: Arc<S>,
     by: Arc<Caller>,
     opening: Option<Opening>,
     queue: Arc<Queue<Frame>>,
@@ -124,7 +125,7 @@ impl<S: LinkHandler> LinkServer<S> {
         let queue = Arc::new(Queue::new(limits::LINK_QUEUE_MAX, limits::LINK_ANSWERS_BYTES_MAX));
         let answers = Responses { fork: service.fork(), reader: queue.reader(), queue: queue.clone() };
         let (append_streams, cancels) = (BTreeMap::new(), BTreeMap::new());
-        (Self { service, by: Arc::new(by), opening: None, queue, append_streams, cancels }, answers)
+        (Self { service: Arc::new(service), by: Arc::new(by), opening: None, queue, append_streams, cancels }, answers)
     }
 
     /// Serves requests until either side ends the link.
@@ -195,7 +196,7 @@ impl<S: LinkHandler> LinkServer<S> {
     }
 
     fn call(&mut self, id: u64, body: Body) -> impl Future<Output = Frame> + Send + use<S> {
-        let (service, by, opening) = (self.service.clone(), Arc::clone(&self.by), self.opening);
+        let (service, by, opening) = (Arc::clone(&self.service), Arc::clone(&self.by), self.opening);
         let awaited = is_cancellable(&body).then(|| {
             let (awaited, cancelled) = oneshot::channel();
             self.cancels.insert(id, awaited);
@@ -258,7 +259,7 @@ async fn timed<F: Future + Unpin>(mut future: F, busy: &mut Duration) -> F::Outp
 
 /// Feeds one append stream to its replica and queues the responses, until either side ends it.
 async fn serve_append_stream(
-    service: impl LinkHandler,
+    service: Arc<impl LinkHandler>,
     opening: Option<Opening>,
     replica: AppendHandler,
     id: u64,
