@@ -64,7 +64,7 @@ async fn main() {
 
     let crowd = Crowd::open(&nodes, sessions, SESSION_TTL_MS_MAX).await;
     let revision = crowd.partition.with_machine(Machine::revision);
-    let tracker = crowd.node.context().session_trackers().get(&crowd.id).unwrap();
+    let tracker = crowd.node.host().session_trackers.get(&crowd.id).unwrap();
     let at_the_leader = async |holders: &[KeepAlive]| {
         for holder in holders {
             let touched = tracker.keep_alive(&crowd.partition, holder, TIMEOUT).await;
@@ -73,7 +73,7 @@ async fn main() {
     };
     measure("at the leader", idle, within, &crowd.holders, 1, at_the_leader).await;
     let leader = crowd.partition.leadership().borrow().leader.clone().unwrap();
-    let other = nodes.iter().find(|node| node.context().config().local.name != leader).unwrap();
+    let other = nodes.iter().find(|node| node.sidecar().config.local.name != leader).unwrap();
     let over_the_link = async |holders: &[KeepAlive]| {
         // The message repeats one session: a sidecar has one session a partition, and this setup has one partition.
         let named = vec![(&crowd.id, holders[0].session); holders.len()];

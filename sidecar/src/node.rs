@@ -56,8 +56,8 @@ impl Node {
     async fn assemble_and_listen(options: Options, sizes: Sizes, versions: Versions) -> Result<Self, Error> {
         let Options { env, config, data_directory, api_socket, api_token, metrics_token } = options;
         let (backend, refusal) = BackendNode::open(env, config, data_directory, sizes, versions).await?;
-        let (context, shutdown, parts) = (backend.context(), backend.shutdown(), backend.api_backend());
-        let (env, config) = (context.env(), context.config());
+        let (sidecar, shutdown, parts) = (backend.sidecar(), backend.shutdown(), backend.api_backend());
+        let (env, config) = (&sidecar.env, &sidecar.config);
         let (sessions, presences) = (parts.sessions.clone(), parts.presences.clone());
 
         let listeners = bind(env, "applications", &config.api.sockets()).await?;
@@ -65,9 +65,8 @@ impl Node {
         let counters = api::serve(parts, config, shutdown, listeners, api_socket, api_token.as_deref())
             .map_err(|source| Error::Listen { what: "applications", address: "the Unix socket".to_owned(), source })?;
 
-        let (probes, tls) = (backend.probes().clone(), backend.tls().cloned());
-        let access = health::MetricsAccess::new(context, metrics_token.as_deref(), api_token.as_deref());
-        let sources = health::Sources { context: context.clone(), probes, sessions, presences, counters, tls, access };
+        let access = health::MetricsAccess::new(sidecar, metrics_token.as_deref(), api_token.as_deref());
+        let sources = health::Sources { node: backend.clone(), sessions, presences, counters, access };
         health::serve(sources, bind(env, "health", &config.health.sockets()).await?, shutdown);
 
         backend.join(refusal);

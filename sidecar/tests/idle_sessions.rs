@@ -81,8 +81,8 @@ async fn each_keep_alive_in_a_batch_gets_its_own_result_in_order() {
     let nodes = common::begin_three(folder.path()).await;
     let crowd = Crowd::open(&nodes, 2, SESSION_TTL_MS_MAX).await;
     let [ours, other] = &crowd.holders[..] else { panic!("two were opened") };
-    let leader = crowd.node.context().config().local.name.clone();
-    let follower = nodes.iter().find(|node| node.context().config().local.name != leader).unwrap();
+    let leader = crowd.node.sidecar().config.local.name.clone();
+    let follower = nodes.iter().find(|node| node.sidecar().config.local.name != leader).unwrap();
     let nowhere = PartitionId { group: "nowhere".into(), index: 1 };
     let batch = [
         (&crowd.id, ours.session),
@@ -91,7 +91,7 @@ async fn each_keep_alive_in_a_batch_gets_its_own_result_in_order() {
         (&crowd.id, SessionId(999)),
         (&crowd.id, ours.session),
     ];
-    let there = follower.context().config().local.name.clone();
+    let there = follower.sidecar().config.local.name.clone();
     let elsewhere = Alive::NotLeader(peer::NotLeader { leader: leader.0.clone() });
     let started = Instant::now();
     loop {

@@ -26,16 +26,27 @@ use crate::base::limits;
 use crate::base::shutdown::Shutdown;
 use crate::base::state::SidecarState;
 use crate::base::versions::Versions;
-use crate::cluster::context::{ClusterContext, ExitReason};
+use crate::cluster::copies::AwaitedCopies;
+use crate::cluster::declared_rules::Declarations;
+use crate::cluster::diagnosis::Diagnosis;
+use crate::cluster::parts::{ExitReason, LocalSidecar, PeerNetwork, ReplicaHost};
 use crate::cluster::readiness::Probes;
-use crate::cluster::topology::TopologyPublisher;
-use crate::cluster::{self, remote_status, status, versions};
-use crate::services::{admin, peer};
+use crate::cluster::registry_changes::SentViews;
+use crate::cluster::staging::Staging;
+use crate::cluster::status::StatusCollector;
+use crate::cluster::tenancy::RulesLease;
+use crate::cluster::topology::{TopologyPublisher, TopologySource};
+use crate::cluster::{self, versions};
+use crate::routing::management_client::ManagementClient;
+use crate::routing::router::Router;
+use crate::services::rights::Authorizer;
+use crate::services::{admin, backups, peer};
 use crate::transport::otlp;
 use crate::transport::reverse_links::ReverseLinks;
 use crate::transport::tls::Tls;
 
 mod assembly;
+mod duties;
 
 pub use crate::base::error::Error;
 pub use crate::storage::Sizes;
@@ -45,7 +56,19 @@ pub use crate::storage::Sizes;
 pub struct BackendNode(Arc<Inner>);
 
 struct Inner {
-    context: ClusterContext,
+    sidecar: Arc<LocalSidecar>,
+    host: Arc<ReplicaHost>,
+    network: Arc<PeerNetwork>,
+    router: Router,
+    management_client: Arc<ManagementClient>,
+    declarations: Arc<Declarations>,
+    rules_lease: Arc<RulesLease>,
+    authorizer: Arc<Authorizer>,
+    diagnosis: Arc<Diagnosis>,
+    awaited_copies: Arc<AwaitedCopies>,
+    staging: Arc<Staging>,
+    sent_views: Arc<SentViews>,
+    status: Arc<StatusCollector>,
     probes: Probes,
     sessions: Sessions,
     presences: Presences,
@@ -62,6 +85,12 @@ struct Inner {
     stopped: AtomicBool,
 }
 
+impl Inner {
+    fn spawn_until_stop(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.network.peers.spawn_until_stop(name, Box::pin(task));
+    }
+}
+
 impl BackendNode {
     /// Opens the data directory and serves peers. Also returns why that directory is unusable, for [`Self::join`].
     pub fn open(
@@ -75,11 +104,11 @@ impl BackendNode {
         Box::pin(async move {
             let (inner, refusal) = Box::pin(assembly::assemble(env, config, &data_directory, sizes, versions)).await?;
             let node = Self(Arc::new(inner));
-            let context = node.context();
-            for (name, member) in &context.config().members {
+            let Inner { sidecar, network, .. } = &*node.0;
+            for (name, member) in &sidecar.config.members {
                 // A member that is not initial becomes known when it connects.
-                if let Some(address) = member.address.as_ref().filter(|_| member.is_initial && name != context.name()) {
-                    context.peers().set_address(name, &address.to_string());
+                if let Some(address) = member.address.as_ref().filter(|_| member.is_initial && name != sidecar.name()) {
+                    network.peers.set_address(name, &address.to_string());
                 }
             }
             node.serve_peers().await?;
@@ -89,30 +118,35 @@ impl BackendNode {
 
     /// Starts to join or form the cluster, unless there is a refusal.
     pub fn join(&self, refusal: Option<Rejection>) {
-        let context = self.context();
-        otlp::start(context.env(), context.config(), context.router().tracer(), &self.0.shutdown);
-        if let (Some(issued), Some(tls)) = (&context.0.issued, &self.0.tls) {
-            context.spawn("certificate", Arc::clone(issued).run(Arc::clone(tls), context.stopping()));
+        let Inner { sidecar, network, router, .. } = &*self.0;
+        otlp::start(&sidecar.env, &sidecar.config, router.tracer(), &self.0.shutdown);
+        if let (Some(issued), Some(tls)) = (&sidecar.issued, &self.0.tls) {
+            sidecar.spawn("certificate", Arc::clone(issued).run(Arc::clone(tls), sidecar.stopping()));
         }
         match refusal {
-            Some(rejection) => context.peer_monitor().refuse_self(rejection),
+            Some(rejection) => network.peer_monitor.refuse_self(rejection),
             None => self.join_cluster(),
         }
-        context.spawn("refusal", self.clone().watch_refusal());
-        if !context.is_client() {
-            context.spawn("failures", self.clone().watch_failures());
+        sidecar.spawn("refusal", self.clone().watch_refusal());
+        if !sidecar.is_client() {
+            sidecar.spawn("failures", self.clone().watch_failures());
         }
     }
 
     async fn serve_peers(&self) -> Result<(), Error> {
-        let Inner { context, presences, tls, .. } = &*self.0;
-        let (env, config) = (context.env(), context.config());
+        let Inner { sidecar, tls, .. } = &*self.0;
+        let (env, config) = (&sidecar.env, &sidecar.config);
         if let Some(listen) = config.peer {
             for listener in bind(env, "peers", &listen.sockets()).await? {
-                let admin = admin::Service::new(context.clone(), presences.clone());
-                let serving = peer::serve(self.peer_service(), admin, listener, tls.clone());
-                let failing = context.clone();
-                context
+                let serving = peer::serve(
+                    self.peer_service(),
+                    self.admin_service(),
+                    self.backup_service(),
+                    listener,
+                    tls.clone(),
+                );
+                let failing = sidecar.clone();
+                sidecar
                     .spawn("peers", serving.unwrap_or_else(move |error| failing.fail(format!("serve peers: {error}"))));
             }
         }
@@ -120,54 +154,60 @@ impl BackendNode {
     }
 
     fn join_cluster(&self) {
-        let context = self.context();
+        let Inner { sidecar, host, network, router, diagnosis, .. } = &*self.0;
         if let Some(links) = self.0.reverse_links.clone() {
-            let links = peer::reverse_links::run(self.peer_service(), links);
-            context.peers().spawn_until_stop("reverse-links", Box::pin(links));
+            self.0.spawn_until_stop("reverse-links", peer::reverse_links::run(self.peer_service(), links));
         } else {
-            let (peers, ticker) = (context.peers().clone(), context.ticker().clone());
-            context.spawn("peer-monitor", context.peer_monitor().clone().run(peers, ticker, context.stopping()));
-            context.peers().spawn_until_stop("topology", Box::pin(self.0.topology.clone().run(context.clone())));
+            let (peers, ticker) = (network.peers.clone(), sidecar.ticker.clone());
+            sidecar.spawn("peer-monitor", network.peer_monitor.clone().run(peers, ticker, sidecar.stopping()));
+            let source = TopologySource {
+                sidecar: sidecar.clone(),
+                host: host.clone(),
+                network: network.clone(),
+                cluster_view: router.cluster_view().clone(),
+                diagnosis: diagnosis.clone(),
+            };
+            self.0.spawn_until_stop("topology", source.run(self.0.topology.clone()));
         }
-        context.peers().spawn_until_stop("route-order", Box::pin(context.peers().clone().forget_silent_senders()));
-        let (management_client, stop) = (context.management_client().clone(), context.stopping());
-        context.spawn("confirmations", async move { management_client.run_confirmations(stop).await });
-        let (presences, application) = (self.0.presences.clone(), context.config().application.clone());
-        let start_probe = move || application.iter().for_each(|application| presences.start_probe(application));
-        context.spawn("cluster", cluster::run(context.clone(), start_probe));
+
+        self.0.spawn_until_stop("route-order", network.peers.clone().forget_silent_senders());
+        let (management_client, stop) = (self.0.management_client.clone(), sidecar.stopping());
+        sidecar.spawn("confirmations", async move { management_client.run_confirmations(stop).await });
+        sidecar.spawn("cluster", duties::run(self.0.clone()));
     }
 
     /// Closes all replicas as soon as the data directory is refused.
     async fn watch_refusal(self) {
-        let context = self.context();
-        let (mut refused, stop) = (context.peer_monitor().refused(), context.stopping());
-        if !context.is_refused() {
+        let Inner { sidecar, host, network, .. } = &*self.0;
+        let (mut refused, stop) = (network.peer_monitor.refused(), sidecar.stopping());
+        if !sidecar.is_refused() {
             tokio::select! {
                 _ = refused.changed() => {}
                 () = stop.cancelled() => return,
             }
         }
         let Some(rejection) = refused.borrow().clone() else { return };
-        context.0.state.send_replace(SidecarState::Refused(rejection));
-        for (id, partition) in context.partitions().all() {
-            context.close_replica(&id, partition).await;
+        sidecar.state.send_replace(SidecarState::Refused(rejection));
+        for (id, partition) in host.partitions.all() {
+            host.close_replica(&id, partition).await;
         }
     }
 
     /// Checks the local replicas periodically. A disk failure ends the process: acknowledged writes are on a majority,
     /// and the others are unknown. State that only a newer binary can read makes this member refuse itself.
     async fn watch_failures(self) {
-        let (context, stop) = (self.context(), self.context().stopping());
+        let Inner { sidecar, host, network, .. } = &*self.0;
+        let stop = sidecar.stopping();
         loop {
-            if let Err(rejection) = versions::check_replicas(context) {
-                context.peer_monitor().refuse_self(rejection);
+            if let Err(rejection) = versions::check_replicas(host) {
+                network.peer_monitor.refuse_self(rejection);
             }
             if let Err(failure) = self.live() {
-                context.fail(failure);
+                sidecar.fail(failure);
                 return;
             }
             tokio::select! {
-                () = context.ticker().next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
+                () = sidecar.ticker.next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
                 () = stop.cancelled() => return,
             }
         }
@@ -175,8 +215,8 @@ impl BackendNode {
 
     /// Waits until the sidecar has stopped or failed.
     pub async fn wait(&self) -> Result<(), Error> {
-        let mut failed = self.context().0.failed.subscribe();
-        let stop = self.context().stopping();
+        let mut failed = self.sidecar().failed.subscribe();
+        let stop = self.sidecar().stopping();
         tokio::select! {
             reason = failed.wait_for(Option::is_some) => match reason.as_deref() {
                 Ok(Some(ExitReason::Failed(failure))) => Err(Error::Fatal(failure.clone())),
@@ -194,18 +234,18 @@ impl BackendNode {
         if std::mem::replace(&mut *done, true) {
             return;
         }
-        self.context().0.state.send_if_modified(|state| {
+        self.sidecar().state.send_if_modified(|state| {
             let drains = !matches!(state, SidecarState::Refused(_));
             if drains {
                 *state = SidecarState::Draining;
             }
             drains
         });
-        self.context().peer_monitor().announce_stop();
+        self.network().peer_monitor.announce_stop();
         let transfers_done = async {
             future::join(self.0.tasks.drain_all(), self.0.presences.drain()).await;
             let transfers = self.transferable().map(|(id, partition)| async move {
-                let alone = self.context().peers().members().is_empty();
+                let alone = self.network().peers.members().is_empty();
                 if partition.is_leading() && !alone && !partition.transfer_leadership().await {
                     tracing::warn!(partition = %id, "leadership transfer failed during drain");
                 }
@@ -220,8 +260,8 @@ impl BackendNode {
     /// Returns the replicas whose leadership can be transferred. An in-memory management group picks a successor only
     /// after its leader has stopped.
     fn transferable(&self) -> impl Iterator<Item = (PartitionId, Partition)> {
-        let is_kept = cluster::voters::is_in_memory(self.context());
-        self.context().partitions().all().into_iter().filter(move |(id, _)| !(is_kept && id.group.is_system()))
+        let is_kept = cluster::voters::is_in_memory(self.sidecar(), self.router().cluster_view());
+        self.host().partitions.all().into_iter().filter(move |(id, _)| !(is_kept && id.group.is_system()))
     }
 
     /// Stops gracefully: drains, waits until the leases of local leaders, lock holders and consumers expire, closes the
@@ -236,36 +276,50 @@ impl BackendNode {
         }
         self.drain().await;
         tokio::join!(self.0.presences.wait_out(), self.0.locks.wait_out(), self.0.tasks.wait_out());
-        let deadline = self.context().attempt_deadline();
+        let deadline = self.router().attempt_deadline();
         self.0.sessions.close(deadline).await;
-        if self.context().is_client() {
-            cluster::clients::unregister(self.context(), self.context().name().clone(), deadline).await;
+        if self.sidecar().is_client() {
+            cluster::clients::unregister(self.router(), self.sidecar().name().clone(), deadline).await;
         }
         let leaving = self.transferable().map(|(_, partition)| async move { partition.leave().await });
         let leaving = future::join_all(leaving);
-        if tokio::time::timeout(self.context().peers().with_round_trips(limits::ATTEMPT_MS_MAX), leaving).await.is_err()
-        {
+        if tokio::time::timeout(self.network().peers.with_round_trips(limits::ATTEMPT_MS_MAX), leaving).await.is_err() {
             tracing::info!("leaving the in-sync sets timed out, peers will detect the stop by timeout");
         }
-        for partition in self.context().partitions().close() {
+        for partition in self.host().partitions.close() {
             partition.shutdown().await;
         }
-        if let Some(store) = &self.context().0.store {
+        if let Some(store) = &self.sidecar().store {
             store.log.close().await;
         }
-        cluster::copies::renew_origin(self.context()).await;
+        cluster::copies::renew_origin(self.sidecar()).await;
         self.0.shutdown.stopping.cancel();
         self.0.shutdown.wait().await;
     }
 
-    /// Returns this sidecar as a member of its cluster.
-    pub fn context(&self) -> &ClusterContext {
-        &self.0.context
+    /// Returns who this sidecar is, and its state.
+    pub fn sidecar(&self) -> &LocalSidecar {
+        &self.0.sidecar
     }
 
-    /// Returns what answers the liveness and readiness probes.
-    pub fn probes(&self) -> &Probes {
-        &self.0.probes
+    /// Returns the local replicas.
+    pub fn host(&self) -> &ReplicaHost {
+        &self.0.host
+    }
+
+    /// Returns the peers.
+    pub fn network(&self) -> &PeerNetwork {
+        &self.0.network
+    }
+
+    /// Returns the router.
+    pub fn router(&self) -> &Router {
+        &self.0.router
+    }
+
+    /// Returns what builds the status and its parts.
+    pub fn status_collector(&self) -> &StatusCollector {
+        &self.0.status
     }
 
     /// Returns the certificates for peers, unless they use plaintext.
@@ -285,7 +339,7 @@ impl BackendNode {
 
     /// Returns the cluster as this sidecar sees it.
     pub fn status(&self) -> v1::StatusResponse {
-        status::collect(self.context())
+        self.0.status.collect()
     }
 
     /// Answers the liveness probe.
@@ -300,11 +354,11 @@ impl BackendNode {
 
     /// Collects the parts that the application API runs on.
     pub fn api_backend(&self) -> Backend {
-        let Inner { context, presences, sessions, locks, tasks, messages, reverse_links, .. } = &*self.0;
+        let Inner { sidecar, router, presences, sessions, locks, tasks, messages, reverse_links, .. } = &*self.0;
         Backend {
-            env: context.env().clone(),
-            router: context.router().clone(),
-            cluster_view: context.cluster_view().clone(),
+            env: sidecar.env.clone(),
+            router: router.clone(),
+            cluster_view: router.cluster_view().clone(),
             presences: presences.clone(),
             sessions: sessions.clone(),
             locks: locks.clone(),
@@ -312,22 +366,63 @@ impl BackendNode {
             messages: messages.clone(),
             rate_limiters: self.0.rate_limiters.clone(),
             reverse_links: reverse_links.clone(),
-            session_timeout_ms: context.config().session_timeout_ms,
-            state: context.state(),
-            stopping: context.stopping(),
+            session_timeout_ms: sidecar.config.session_timeout_ms,
+            state: sidecar.state(),
+            stopping: sidecar.stopping(),
             lifecycle: Arc::new(self.clone()),
         }
     }
 
     fn peer_service(&self) -> peer::Service {
-        let Inner { context, messages, rate_limiters, topology, .. } = &*self.0;
-        peer::Service::new(context.clone(), messages.clone(), rate_limiters.clone(), topology.clone())
+        let node = &*self.0;
+        peer::Service {
+            sidecar: node.sidecar.clone(),
+            host: node.host.clone(),
+            network: node.network.clone(),
+            router: node.router.clone(),
+            rules_lease: node.rules_lease.clone(),
+            authorizer: node.authorizer.clone(),
+            diagnosis: node.diagnosis.clone(),
+            sent_views: node.sent_views.clone(),
+            messages: node.messages.clone(),
+            rate_limiters: node.rate_limiters.clone(),
+            topology: node.topology.clone(),
+            withdrawals: Default::default(),
+        }
+    }
+
+    fn admin_service(&self) -> admin::Service {
+        let node = &*self.0;
+        admin::Service {
+            sidecar: node.sidecar.clone(),
+            host: node.host.clone(),
+            network: node.network.clone(),
+            router: node.router.clone(),
+            authorizer: node.authorizer.clone(),
+            diagnosis: node.diagnosis.clone(),
+            status: node.status.clone(),
+            presences: node.presences.clone(),
+        }
+    }
+
+    fn backup_service(&self) -> backups::Service {
+        let node = &*self.0;
+        backups::Service {
+            sidecar: node.sidecar.clone(),
+            host: node.host.clone(),
+            network: node.network.clone(),
+            router: node.router.clone(),
+            declarations: node.declarations.clone(),
+            authorizer: node.authorizer.clone(),
+            staging: node.staging.clone(),
+            exports: Arc::new(tokio::sync::Semaphore::new(limits::EXPORTS_MAX)),
+        }
     }
 }
 
 impl Lifecycle for BackendNode {
     fn status(&self) -> future::BoxFuture<'_, v1::StatusResponse> {
-        Box::pin(remote_status::collect(self.context()))
+        Box::pin(self.0.status.collect_with_peers())
     }
 
     fn drain(&self) -> BoxFuture {

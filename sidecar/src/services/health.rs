@@ -4,8 +4,6 @@
 //! progress. Ready: the replicas have caught up once, and the sidecar is not stopping. No probe depends on a quorum or
 //! on leadership.
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
@@ -13,18 +11,15 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use coterie_core::timeline::Timeline;
 use coterie_env::Listener;
+use coterie_sidecar_backend::node::BackendNode;
 
 use crate::applications::presence::Presences;
 use crate::applications::sessions::Sessions;
 use crate::base::descriptors::Callers;
 use crate::base::shutdown::Shutdown;
-use crate::cluster::context::ClusterContext;
-use crate::cluster::readiness::Probes;
-use crate::cluster::{remote_status, status};
 use crate::services::api::counters::RequestCounters;
 use crate::services::api::gate::Gate;
 use crate::services::api::serve::tcp;
-use crate::transport::tls::Tls;
 
 mod access;
 mod catalog;
@@ -42,27 +37,25 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Serves the health port until the process stops. Call it after the application API has started, because `/startupz`
 /// always succeeds.
 pub(crate) fn serve(sources: Sources, listeners: Vec<Box<dyn Listener>>, shutdown: &Shutdown) {
-    let env = sources.context.env().clone();
+    let env = sources.node.sidecar().env.clone();
     tcp(&env, listeners, Callers::Probes, &Gate::open(routes(sources)), shutdown);
 }
 
 /// What the probes and the metrics read.
 #[derive(Clone)]
 pub(crate) struct Sources {
-    pub(crate) context: ClusterContext,
-    pub(crate) probes: Probes,
+    pub(crate) node: BackendNode,
     pub(crate) sessions: Sessions,
     pub(crate) presences: Presences,
     pub(crate) counters: RequestCounters,
-    pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) access: MetricsAccess,
 }
 
 fn routes(sources: Sources) -> Router {
     Router::new()
         .route("/startupz", get(|| async { answer(Ok(())) }))
-        .route("/livez", get(|State(sources): State<Sources>| async move { answer(sources.probes.live()) }))
-        .route("/readyz", get(|State(sources): State<Sources>| async move { answer(sources.probes.ready()) }))
+        .route("/livez", get(|State(sources): State<Sources>| async move { answer(sources.node.live()) }))
+        .route("/readyz", get(|State(sources): State<Sources>| async move { answer(sources.node.ready()) }))
         .route("/metrics", get(scrape))
         .route("/metrics/quotas", get(scrape_quotas).with_state((sources.clone(), QuotaCache::default())))
         .with_state(sources)
@@ -76,38 +69,34 @@ fn answer(result: Result<(), String>) -> Response {
 }
 
 async fn scrape(State(sources): State<Sources>, request: Request) -> Response {
-    if sources.context.is_client() {
-        sources.context.capacity().refresh(sources.context.env());
+    let node = &sources.node;
+    let (sidecar, host, network) = (node.sidecar(), node.host(), node.network());
+    if sidecar.is_client() {
+        host.capacity.refresh(&sidecar.env);
     }
-    let status = status::without_members(&sources.context);
-    let unreachable_members = status::unreachable_hosts(&sources.context, &status.partition_groups).len();
-    let view = sources.context.cluster_view().view().ok();
+
+    let status = node.status_collector().without_members();
+    let unreachable_members = node.status_collector().unreachable_hosts(&status.partition_groups).len();
+    let view = node.router().cluster_view().view().ok();
     let scrape = metrics::Scrape {
-        withholds_names: sources.access.withholds_names(&sources.context, &request),
+        withholds_names: sources.access.withholds_names(&sources.node, &request),
         status: &status,
         machine_version: view.as_ref().map(|view| view.machine_version),
         timeline: view.map(|view| Timeline::of(view.revision).0),
-        supported_machine_version: sources.context.versions().machine,
-        led: LedPartitions::collect(sources.context.partitions(), sources.context.name()),
+        supported_machine_version: sidecar.versions.machine,
+        led: LedPartitions::collect(&host.partitions, sidecar.name()),
         requests: &sources.counters,
-        latencies: &sources.context.env().latencies,
-        causes: &sources.context.env().causes,
+        latencies: &sidecar.env.latencies,
+        causes: &sidecar.env.causes,
         unreachable_members,
-        relayed_peers: sources.context.peers().relayed().len(),
-        round_trips: if sources.context.is_client() {
-            Default::default()
-        } else {
-            sources.context.peer_monitor().round_trips()
-        },
+        relayed_peers: network.peers.relayed().len(),
+        round_trips: if sidecar.is_client() { Default::default() } else { network.peer_monitor.round_trips() },
         sessions: sources.sessions.count(),
         memberships: sources.presences.counts(),
         shards: sources.presences.shard_counts(),
-        certificate_expires_s: sources
-            .context
-            .certificate_expires_s()
-            .or_else(|| sources.tls.as_ref()?.current().expires_s),
-        memory: sources.context.capacity().memory(),
-        volume: sources.context.capacity().volume(),
+        certificate_expires_s: sidecar.certificate_expires_s().or_else(|| node.tls()?.current().expires_s),
+        memory: host.capacity.memory(),
+        volume: host.capacity.volume(),
     };
     ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics::render(&scrape)).into_response()
 }
@@ -115,11 +104,11 @@ async fn scrape(State(sources): State<Sources>, request: Request) -> Response {
 /// Asks the leaders for the quotas that this sidecar may read. It has its own path, so that `/metrics` waits for no peer,
 /// and a scrape of all sidecars has one series for each quota.
 async fn scrape_quotas(State((sources, cache)): State<(Sources, QuotaCache)>, request: Request) -> Response {
-    if sources.access.withholds_names(&sources.context, &request) {
+    if sources.access.withholds_names(&sources.node, &request) {
         let message = "a member shows quotas only with its metrics token: send it as a bearer token, or as `?token=`\n";
         return (StatusCode::FORBIDDEN, message).into_response();
     }
-    let quotas = cache.get(remote_status::collect_quotas(&sources.context)).await;
+    let quotas = cache.get(sources.node.status_collector().collect_quotas()).await;
     ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics::render_quotas(&quotas)).into_response()
 }
 

@@ -31,7 +31,7 @@ pub async fn kept_alive(
     let KeepAlive { member, incarnation, .. } = holder;
     let sessions = sessions.iter().map(named).collect();
     let request = peer::KeepAliveRequest { member: member.0.clone(), incarnation: *incarnation, sessions };
-    let answer = from.context().peers().call(to, Body::KeepAlive(request), Duration::from_secs(5)).await;
+    let answer = from.network().peers.call(to, Body::KeepAlive(request), Duration::from_secs(5)).await;
     let Ok(Body::KeptAlive(answer)) = answer else { panic!("{answer:?} is not a keep-alive response") };
     answer.sessions.into_iter().map(|alive| alive.result.unwrap()).collect()
 }
@@ -48,12 +48,8 @@ impl Crowd {
     pub async fn open(nodes: &[Node], count: usize, ttl_ms: u64) -> Self {
         let of = coterie_core::Primitive { kind: PrimitiveKind::Map, name: "crowd".into() };
         let leads = |node: &&Node| {
-            let partition = node
-                .context()
-                .router()
-                .locate(None, &of)
-                .ok()
-                .and_then(|home| node.context().partitions().get(&home.partition));
+            let partition =
+                node.router().locate(None, &of).ok().and_then(|home| node.host().partitions.get(&home.partition));
             partition.is_some_and(|partition| partition.leadership().borrow().leading)
         };
         let node = loop {
@@ -62,7 +58,7 @@ impl Crowd {
                 None => tokio::time::sleep(Duration::from_millis(20)).await, // waits for a condition
             }
         };
-        let id = node.context().router().locate(None, &of).unwrap().partition;
+        let id = node.router().locate(None, &of).unwrap().partition;
         Self::open_at(node, id, count, ttl_ms).await
     }
 
@@ -73,13 +69,13 @@ impl Crowd {
             async move {
                 let member = MemberName(format!("sidecar-{number}"));
                 let command = Command::OpenSession { member: member.clone(), incarnation: 1, ttl_ms };
-                let (router, deadline) = (node.context().router(), Deadline::after_ms(node.context().env(), 60_000));
+                let (router, deadline) = (node.router(), Deadline::after_ms(&node.sidecar().env, 60_000));
                 let (_, reply) = router.write(router.mint(), &id, command, deadline).await.unwrap();
                 let Reply::Session(session) = reply else { panic!("{reply:?} is not a session") };
                 KeepAlive { session, member, incarnation: 1, release_acks: Vec::new() }
             }
         };
-        let partition = node.context().partitions().get(&id).unwrap();
+        let partition = node.host().partitions.get(&id).unwrap();
         let mut crowd = Self { node: node.clone(), id: id.clone(), partition, holders: Vec::new() };
         for first in (0..count).step_by(OPEN_CONCURRENCY) {
             let opened = join_all((first..count.min(first + OPEN_CONCURRENCY)).map(open)).await;
@@ -92,7 +88,7 @@ impl Crowd {
 
     /// Delivers one keep-alive for each session directly to the partition's leader.
     pub async fn keep_alive(&self) {
-        let tracker = self.node.context().session_trackers().get(&self.id).unwrap();
+        let tracker = self.node.host().session_trackers.get(&self.id).unwrap();
         let timeout = Duration::from_secs(5);
         let touched =
             join_all(self.holders.iter().map(|holder| tracker.keep_alive(&self.partition, holder, timeout))).await;

@@ -34,7 +34,7 @@ impl Sidecar {
     pub async fn start_with(env: Env) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (node, port) = begin(env, folder.path().join("data")).await;
-        node.context().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
+        node.sidecar().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
         Self { node, port, folder }
     }
 
@@ -94,14 +94,14 @@ pub async fn begin_three_in(folder: &Path, envs: [Env; 3]) -> Vec<(Node, u16)> {
         ));
     }
     for (node, _) in &nodes {
-        node.context().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
+        node.sidecar().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
     }
     nodes
 }
 
 /// Starts a client sidecar of a member's cluster, and waits until it runs. Returns the node and its API port.
 pub async fn begin_client(env: Env, name: &str, member: &Node, session_timeout_ms: u64) -> (Node, u16) {
-    let (ports, member) = (free_ports(2), &member.context().config().local);
+    let (ports, member) = (free_ports(2), &member.sidecar().config.local);
     let text = format!(
         "cluster:\n  local-member: {{name: {name}}}\n  members: {{{}: {{type: persistent, address: \"{}\"}}}}\n\
          profiles: [client]\napi: {{port: {}}}\nhealth: {{port: {}}}\n",
@@ -114,7 +114,7 @@ pub async fn begin_client(env: Env, name: &str, member: &Node, session_timeout_m
     let options =
         Options { env, config, data_directory: PathBuf::new(), api_socket: None, api_token: None, metrics_token: None };
     let node = Node::start(options).await.unwrap();
-    node.context().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
+    node.sidecar().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
     (node, ports[0])
 }
 

@@ -125,10 +125,10 @@ async fn s11_an_application_that_dies_while_the_clock_beside_it_is_an_hour_ahead
     // Waits until the group's partition exists.
     drop(open_join(&mut second, "workers").await);
     let (node, primitive) = (&nodes[0].0, Primitive::from(&GroupName::from("workers")));
-    let partition = node.context().router().locate(None, &primitive).unwrap().partition;
-    let leading = node.context().cluster_view().leader(&partition).unwrap().member;
+    let partition = node.router().locate(None, &primitive).unwrap().partition;
+    let leading = node.router().cluster_view().leader(&partition).unwrap().member;
     // A partition uses its leader's clock, so the test skews the clock of another member.
-    let skewed = nodes.iter().position(|(node, _)| node.context().config().local.name != leading).unwrap();
+    let skewed = nodes.iter().position(|(node, _)| node.sidecar().config.local.name != leading).unwrap();
     let mut first = groups_at(nodes[skewed].1).await;
     let (_, mut leader) = open_join(&mut first, "workers").await;
     read_until(&mut leader, leads).await;

@@ -113,7 +113,7 @@ async fn an_entry_is_read_as_it_was_put_and_a_condition_that_fails_is_rejected()
     assert!(maps.put(put("m", "", "v")).await.unwrap_err().message().starts_with("key: is empty"));
     assert!(maps.put(put("a/b", "k", "v")).await.unwrap_err().message().starts_with("map: contains"));
 
-    let recorded = sidecar.node.context().cluster_view().view().unwrap();
+    let recorded = sidecar.node.router().cluster_view().view().unwrap();
     assert!(recorded.registry.primitives.keys().any(|at| at.kind == "map" && at.name == "m"), "s94");
 }
 
@@ -178,7 +178,7 @@ async fn s18_s34_d17_a_watch_resyncs_after_its_partition_group_is_recreated() {
 
     let group = sidecar
         .node
-        .context()
+        .router()
         .cluster_view()
         .view()
         .unwrap()
@@ -188,9 +188,9 @@ async fn s18_s34_d17_a_watch_resyncs_after_its_partition_group_is_recreated() {
         .next()
         .cloned()
         .unwrap();
-    let deadline = coterie_sidecar::Deadline::after_ms(sidecar.node.context().env(), 10_000);
+    let deadline = coterie_sidecar::Deadline::after_ms(&sidecar.node.sidecar().env, 10_000);
     let delete = RegistryOp::DeletePartitionGroup { name: group.name.clone(), force: true };
-    let router = sidecar.node.context().router();
+    let router = sidecar.node.router();
     for op in [delete, RegistryOp::CreatePartitionGroup(group)] {
         router.write(router.mint(), &PartitionId::system(), Command::Registry(op), deadline).await.unwrap();
     }
@@ -483,10 +483,10 @@ async fn rejection(sidecar: &Sidecar, method: &str, path: &str) -> String {
 /// Changes the registry, and waits until the sidecar's cluster view shows it.
 async fn change_registry(sidecar: &Sidecar, op: RegistryOp) {
     let (router, deadline) =
-        (sidecar.node.context().router(), coterie_sidecar::Deadline::after_ms(sidecar.node.context().env(), 10_000));
+        (sidecar.node.router(), coterie_sidecar::Deadline::after_ms(&sidecar.node.sidecar().env, 10_000));
     let (revision, _) =
         router.write(router.mint(), &PartitionId::system(), Command::Registry(op), deadline).await.unwrap();
-    sidecar.node.context().cluster_view().wait_for(|view| view.revision >= revision).await;
+    sidecar.node.router().cluster_view().wait_for(|view| view.revision >= revision).await;
 }
 
 async fn http_with(sidecar: &Sidecar, method: &str, path: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {

@@ -141,7 +141,7 @@ async fn requests_watches_keep_alives_and_messages_pass_through_the_third_member
             networks.clone().map(|network| Env { network, disk: Arc::new(MemDisk::new()), ..coterie_env::real() });
         let nodes = crate::common::begin_three_in("/data".as_ref(), envs).await;
         until(|| nodes.iter().all(|(node, _)| node.ready().is_ok())).await;
-        let relayed = |index: usize| nodes[index].0.context().peers().relayed().len();
+        let relayed = |index: usize| nodes[index].0.network().peers.relayed().len();
         let mut first = Application::start(nodes[0].1).await;
         let mut others = [Application::start(nodes[1].1).await, Application::start(nodes[2].1).await];
         // Wherever the partitions are led, one of the two rounds separates an application from the leader.
@@ -175,7 +175,7 @@ async fn a_client_sidecar_reaches_each_member_through_another() {
         let mut application = Application::start(port).await;
         for ((member, _), network) in nodes.iter().zip(&networks) {
             networks[3].block(network);
-            until(|| client.context().peers().relayed() == [member.context().config().local.name.clone()]).await;
+            until(|| client.network().peers.relayed() == [member.sidecar().config.local.name.clone()]).await;
             application.write_and_see_the_event().await;
             application.see_a_keep_alive().await;
         }
@@ -184,7 +184,7 @@ async fn a_client_sidecar_reaches_each_member_through_another() {
 }
 
 async fn assert_tunnels_lead_to_members_only(node: &Node, api_port: u16) {
-    let mut relay = node.context().peers().client(&node.context().peers().members()[0]).unwrap();
+    let mut relay = node.network().peers.client(&node.network().peers.members()[0]).unwrap();
     for (target, code) in [(format!("127.0.0.1:{api_port}"), Code::Unavailable), (String::new(), Code::InvalidArgument)]
     {
         let first = tokio_stream::once(TunnelChunk { target, ..Default::default() });
@@ -196,7 +196,7 @@ async fn assert_tunnels_lead_to_members_only(node: &Node, api_port: u16) {
 async fn a_write_that_arrives_late_on_a_replaced_route_is_not_applied() {
     let member = crate::common::Sidecar::start().await;
     let (client, _) = crate::common::begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
-    let mut connection = client.context().peers().client(&"one".into()).unwrap();
+    let mut connection = client.network().peers.client(&"one".into()).unwrap();
 
     let system = PartitionId::system();
     let write = peer::ProposeRequest {

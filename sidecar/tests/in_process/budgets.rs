@@ -177,7 +177,7 @@ async fn a_paused_view_holds_up_no_read_and_a_resync_that_breaks_off_starts_over
     let (id, _paused) = watch_after("1.0.00000000").await;
     let _also_paused = watch_after(&id).await;
     assert_eq!(pod.get_first().await.len(), VALUE_BYTES);
-    assert_eq!(pod.nodes.0.node.context().env().budgets.peer_answers.used() / VALUE_BYTES, 0);
+    assert_eq!(pod.nodes.0.node.sidecar().env.budgets.peer_answers.used() / VALUE_BYTES, 0);
 }
 
 #[tokio::test]
@@ -321,9 +321,9 @@ async fn a_watch_beyond_the_memory_is_refused_by_name_and_leaves_room_for_a_conn
 async fn a_member_forgets_the_oldest_outcomes_that_exceed_their_share_of_its_memory() {
     const SHARE_BYTES: u64 = MIB as u64;
     let member = Sidecar::start_with(limited(8 * SHARE_BYTES)).await;
-    let context = member.node.context();
     let is_current = |partition: &Partition| partition.with_machine(Machine::version) >= version::CORRECTED_CLOCKS;
-    let find = || context.partitions().all().into_iter().find(|(id, it)| !id.group.is_system() && is_current(it));
+    let find =
+        || member.node.host().partitions.all().into_iter().find(|(id, it)| !id.group.is_system() && is_current(it));
     until(|| find().is_some()).await;
     let (id, partition) = find().unwrap();
     let outcomes_bytes = || partition.with_machine(Machine::outcomes_bytes);
@@ -331,13 +331,17 @@ async fn a_member_forgets_the_oldest_outcomes_that_exceed_their_share_of_its_mem
     let mut clients = 0..;
     while outcomes_bytes() <= SHARE_BYTES {
         let puts = clients.by_ref().take(256).map(|client| Envelope {
-            request: Some(RequestId { client: RequestId::numbered_client(client), ..context.router().mint() }),
+            request: Some(RequestId { client: RequestId::numbered_client(client), ..member.node.router().mint() }),
             command: Command::Map {
                 name: "m".into(),
                 op: MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::Always },
             },
         });
-        let written = context.router().write_all(&id, puts.collect(), Deadline::for_request(context.env())).await;
+        let written = member
+            .node
+            .router()
+            .write_all(&id, puts.collect(), Deadline::for_request(&member.node.sidecar().env))
+            .await;
         assert!(written.iter().all(Result::is_ok), "{:?}", written.iter().find(|it| it.is_err()));
     }
     until(|| outcomes_bytes() <= SHARE_BYTES).await;

@@ -51,8 +51,8 @@ pub(crate) async fn ready_member() -> Sidecar {
 }
 
 async fn change_registry(member: &Node, op: RegistryOp) -> u64 {
-    let deadline = Deadline::for_request(member.context().env());
-    let router = member.context().router();
+    let deadline = Deadline::for_request(&member.sidecar().env);
+    let router = member.router();
     router.write(router.mint(), &PartitionId::system(), Command::Registry(op), deadline).await.unwrap().0.0
 }
 
@@ -126,9 +126,9 @@ async fn a_client_sidecar_is_sent_its_own_record_and_neither_names_nor_other_cli
     let scenario = async {
         let member = ready_member().await;
         let (client, port) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
-        let view = client.context().cluster_view();
+        let view = client.router().cluster_view();
         until(|| view.view().unwrap().is_partial && view.leaders().len() == 4).await;
-        let mut peer = client.context().peers().client(&"one".into()).unwrap();
+        let mut peer = client.network().peers.client(&"one".into()).unwrap();
         let mut topologies = peer
             .subscribe(peer::SubscribeRequest { member: "pod".into(), ..Default::default() })
             .await
@@ -157,7 +157,7 @@ async fn a_client_sidecar_whose_record_is_removed_registers_again() {
     let member = ready_member().await;
     let _client = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
     let removed = change_registry(&member.node, RegistryOp::ForgetMember("pod".into())).await;
-    let view = member.node.context().cluster_view();
+    let view = member.node.router().cluster_view();
     let again = view.wait_for(|view| view.revision.0 > removed && view.registry.sidecar(&"pod".into()).is_some());
     tokio::time::timeout(LIMIT, again).await.unwrap();
 }
@@ -168,9 +168,9 @@ async fn a_peer_that_polls_is_sent_only_the_changes() {
         let member = ready_member().await;
         let (client, _) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
         let _other = begin_client(coterie_env::real(), "bystander", &member.node, 5_000).await;
-        let view = member.node.context().cluster_view();
+        let view = member.node.router().cluster_view();
         view.wait_for(|view| view.registry.clients.len() == 2).await;
-        let mut peer = client.context().peers().client(&"one".into()).unwrap();
+        let mut peer = client.network().peers.client(&"one".into()).unwrap();
         let mut poll = async |known_revision| {
             let machine_version = version::MACHINE_VERSION;
             peer.directory(peer::RegistryRequest { machine_version, known_revision }).await.unwrap().into_inner()

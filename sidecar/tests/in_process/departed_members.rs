@@ -9,7 +9,7 @@ use crate::client_sidecars::ready_member;
 #[tokio::test]
 async fn a_member_is_unknown_as_soon_as_its_membership_has_ended() {
     let member = ready_member().await;
-    let (presences, router) = (member.node.api_backend().presences, member.node.context().router());
+    let (presences, router) = (member.node.api_backend().presences, member.node.router());
     let location = router.locate(None, &(&GroupName::from("crew")).into()).unwrap();
     let address = location.group_address();
     let join = JoinParams {
@@ -22,7 +22,7 @@ async fn a_member_is_unknown_as_soon_as_its_membership_has_ended() {
         is_brief: false,
         request: router.mint(),
         minted: true,
-        deadline: Deadline::after_ms(member.node.context().env(), 20_000),
+        deadline: Deadline::after_ms(&member.node.sidecar().env, 20_000),
     };
     let (joined, _) = presences.join(join).await.unwrap();
     assert_eq!(presences.list(&address, None).len(), 1);

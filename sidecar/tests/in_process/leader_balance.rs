@@ -18,16 +18,16 @@ const LIMIT: Duration = Duration::from_secs(60);
 const RECOVERY_MS: u64 = 5_000;
 
 fn data_partitions(node: &Node) -> Vec<Partition> {
-    let all = node.context().partitions().all().into_iter();
+    let all = node.host().partitions.all().into_iter();
     all.filter(|(id, _)| !id.group.is_system()).map(|(_, partition)| partition).collect()
 }
 
 async fn gather_leaderships(nodes: &[(Node, u16)], on: &Node) {
     until(|| nodes.iter().all(|(node, _)| data_partitions(node).len() == PARTITIONS)).await;
     while !data_partitions(on).iter().all(Partition::is_leading) {
-        let others = nodes.iter().filter(|(node, _)| node.context().name() != on.context().name());
+        let others = nodes.iter().filter(|(node, _)| node.sidecar().name() != on.sidecar().name());
         for led in others.flat_map(|(node, _)| data_partitions(node)).filter(Partition::is_leading) {
-            led.transfer_leadership_to(on.context().name()).await;
+            led.transfer_leadership_to(on.sidecar().name()).await;
         }
         tokio::time::sleep(Duration::from_millis(20)).await; // waits for a condition
     }

@@ -14,9 +14,9 @@ use crate::common::{Sidecar, begin_client};
 const SHARE: Share = Share { permits: 1, of: None };
 
 fn request(node: &Node, share: Option<Share>) -> LockRequest {
-    let (router, lock) = (node.context().router(), LockName::from("l"));
+    let (router, lock) = (node.router(), LockName::from("l"));
     let partition = router.locate(None, &(&lock).into()).unwrap().partition;
-    let deadline = Deadline::after_ms(node.context().env(), 60_000);
+    let deadline = Deadline::after_ms(&node.sidecar().env, 60_000);
     LockRequest { partition, lock, share, wait_ms: 60_000, request: router.mint(), deadline }
 }
 
@@ -25,7 +25,7 @@ async fn forgotten_acquire(node: &Node, share: Option<Share>) -> LockRequest {
     let mut acquire = request(node, share);
     acquire.request.client = acquire.request.request;
     let LockRequest { partition, deadline, request: id, .. } = &acquire;
-    let write = |id, name, op| node.context().router().write(id, partition, Command::Lock { name, op }, *deadline);
+    let write = |id, name, op| node.router().write(id, partition, Command::Lock { name, op }, *deadline);
 
     let session = node.api_backend().sessions.get_or_open(partition, *deadline).await.unwrap().id();
     let op = match share {
@@ -45,7 +45,7 @@ async fn forgotten_acquire(node: &Node, share: Option<Share>) -> LockRequest {
 fn tokens(member: &Node) -> Vec<Token> {
     let LockRequest { partition, lock, .. } = request(member, None);
     let read = |machine: &Machine| machine.query(&Query::Lock(lock));
-    let Some(Ok(QueryResult::Lock(view))) = member.context().router().with_local_machine(&partition, read) else {
+    let Some(Ok(QueryResult::Lock(view))) = member.router().with_local_machine(&partition, read) else {
         panic!("the member has no view of the lock");
     };
     view.held_tokens().iter().copied().chain(view.waiting.iter().map(|(token, _)| *token)).collect()
@@ -53,10 +53,7 @@ fn tokens(member: &Node) -> Vec<Token> {
 
 async fn member_and_client() -> (Sidecar, Node) {
     let member = Sidecar::start().await;
-    until(|| {
-        member.node.ready().is_ok() && member.node.context().router().machine_version() == version::MACHINE_VERSION
-    })
-    .await;
+    until(|| member.node.ready().is_ok() && member.node.router().machine_version() == version::MACHINE_VERSION).await;
     let (client, _) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
     (member, client)
 }

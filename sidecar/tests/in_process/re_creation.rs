@@ -49,7 +49,7 @@ impl Network for OneMemberNetwork {
 }
 
 fn address(member: &Sidecar) -> String {
-    member.node.context().config().local.address.as_ref().unwrap().to_string()
+    member.node.sidecar().config.local.address.as_ref().unwrap().to_string()
 }
 
 async fn maps(port: u16) -> MapsClient<Channel> {
@@ -72,14 +72,14 @@ fn get() -> Query {
 }
 
 async fn write(node: &Node, partition: &PartitionId, command: Command, timeout_ms: u64) -> Result<(), Rejection> {
-    let (router, deadline) = (node.context().router(), Deadline::after_ms(node.context().env(), timeout_ms));
+    let (router, deadline) = (node.router(), Deadline::after_ms(&node.sidecar().env, timeout_ms));
     router.write(router.mint(), partition, command, deadline).await.map(drop)
 }
 
 /// Creates the partition group again with this number of partitions, and waits until the map's partition is open.
 async fn re_create(member: &Node, partitions: u32) {
     let mut group =
-        member.context().cluster_view().view().unwrap().registry.partition_groups[&partition(1).group].clone();
+        member.router().cluster_view().view().unwrap().registry.partition_groups[&partition(1).group].clone();
     group.partitions = vec![group.partitions[0].clone(); partitions as usize];
     let generation = group.generation;
     let delete = RegistryOp::DeletePartitionGroup { name: group.name.clone(), force: true };
@@ -88,7 +88,7 @@ async fn re_create(member: &Node, partitions: u32) {
     }
 
     let home = partition(partition_of("map", MAP, partitions));
-    until(|| member.context().partitions().get(&home).is_some_and(|local| local.generation() > generation)).await;
+    until(|| member.host().partitions.get(&home).is_some_and(|local| local.generation() > generation)).await;
 }
 
 #[tokio::test]
@@ -106,7 +106,7 @@ async fn a_client_sidecar_of_a_former_cluster_is_not_served_by_the_new_one() {
         let exit = client.wait().await.unwrap_err().to_string();
         assert!(exit.contains("re-created"), "{exit}");
 
-        let (router, map) = (client.context().router(), (&MapName::from(MAP)).into());
+        let (router, map) = (client.router(), (&MapName::from(MAP)).into());
         let mut client_maps = maps(port).await;
         let take = v1::TakePermitsRequest {
             map: MAP.into(),
@@ -159,14 +159,14 @@ async fn a_sidecar_that_has_not_learned_of_a_re_creation_is_not_served() {
         client_maps.put(v1::PutRequest { map: MAP.into(), key: "old".into(), ..Default::default() }).await.unwrap();
 
         // No later view replaces one with the highest revision.
-        let views = client.context().cluster_view();
+        let views = client.router().cluster_view();
         views.update(RegistryView { revision: Revision(u64::MAX), ..(*views.view().unwrap()).clone() });
         re_create(&member.node, 3).await;
         let (mut member_maps, list) =
             (maps(member.port).await, v1::ListEntriesRequest { map: MAP.into(), ..Default::default() });
         member_maps.list(list.clone()).await.unwrap();
 
-        let deadline = Deadline::after_ms(client.context().env(), 3_000);
+        let deadline = Deadline::after_ms(&client.sidecar().env, 3_000);
         let take = v1::TakePermitsRequest {
             map: MAP.into(),
             key: "limit".into(),
@@ -176,7 +176,7 @@ async fn a_sidecar_that_has_not_learned_of_a_re_creation_is_not_served() {
         };
         let (written, read, taken) = tokio::join!(
             write(&client, &home, put(), 3_000),
-            client.context().router().read(&home, get(), ReadKind::Linearizable, deadline),
+            client.router().read(&home, get(), ReadKind::Linearizable, deadline),
             client_maps.take_permits(take),
         );
         assert_eq!([written.unwrap_err().code, read.unwrap_err().code], [ErrorCode::NoQuorum; 2]);
@@ -196,8 +196,8 @@ async fn a_request_that_was_located_in_a_former_number_of_partitions_is_rejected
 
             write(&member.node, &partition(partition_of("map", MAP, partitions)), put(), 20_000).await.unwrap();
             assert_eq!(write(&member.node, &former, put(), 20_000).await, Err(re_created(&former.group)));
-            let deadline = Deadline::for_request(member.node.context().env());
-            let read = member.node.context().router().read(&former, get(), ReadKind::Linearizable, deadline).await;
+            let deadline = Deadline::for_request(&member.node.sidecar().env);
+            let read = member.node.router().read(&former, get(), ReadKind::Linearizable, deadline).await;
             assert_eq!(read.unwrap_err(), re_created(&former.group));
         }
     };
@@ -209,7 +209,7 @@ async fn a_request_that_was_located_in_a_former_number_of_partitions_is_rejected
 async fn a_session_is_not_used_in_a_re_created_partition_group() {
     let member = ready_member().await;
     let (sessions, home) = (member.node.api_backend().sessions, partition(partition_of("map", MAP, 3)));
-    let deadline = Deadline::after_ms(member.node.context().env(), 40_000);
+    let deadline = Deadline::after_ms(&member.node.sidecar().env, 40_000);
     let former = sessions.get_or_open(&home, deadline).await.unwrap();
 
     re_create(&member.node, 3).await;
@@ -222,8 +222,8 @@ async fn a_re_created_partition_group_can_be_reserved_for_deletion() {
     let member = ready_member().await;
     re_create(&member.node, 5).await;
 
-    let deadline = Deadline::after_ms(member.node.context().env(), 20_000);
-    member.node.context().router().reserve_all_locks(&partition(1).group, deadline).await.unwrap();
+    let deadline = Deadline::after_ms(&member.node.sidecar().env, 20_000);
+    member.node.router().reserve_all_locks(&partition(1).group, deadline).await.unwrap();
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ async fn used_directory(purged: Option<u64>) -> Env {
 
 async fn assert_refused(env: Env, cause: &str) {
     let (node, _) = crate::common::begin(env, DATA.into()).await;
-    let mut states = node.context().state();
+    let mut states = node.sidecar().state();
     let refused = states.wait_for(|state| matches!(state, SidecarState::Refused(_)));
     let state = tokio::time::timeout(Duration::from_secs(30), refused).await.unwrap().unwrap().clone();
     let reason = state.reason();

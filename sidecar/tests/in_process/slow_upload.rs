@@ -66,7 +66,7 @@ async fn small_writes_pass_a_slow_upload_and_its_retries_do_not_send_it_again() 
         let mut maps = MapsClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap();
         maps.put(put(1, 20_000)).await.unwrap();
 
-        let id = client.context().router().mint();
+        let id = client.router().mint();
         let large = || {
             let mut request = put(VALUE_BYTES, 1_000);
             request.metadata_mut().insert("coterie-client-id", format!("{:032x}", id.client).parse().unwrap());

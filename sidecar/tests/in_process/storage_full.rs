@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 /// Starts a cluster of one on this disk and waits until it serves. Returns the node and its API port.
 async fn start(disk: &MemDisk) -> (Node, u16) {
     let (node, port) = begin(disk).await;
-    node.context().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
+    node.sidecar().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
     while node.ready().is_err() {
         tokio::task::yield_now().await;
     }
@@ -165,7 +165,7 @@ async fn a_member_that_cannot_register_reports_the_management_groups_reason() {
     disk.set_capacity(used_bytes(&disk));
 
     let (node, _) = begin(&disk).await;
-    let mut states = node.context().state();
+    let mut states = node.sidecar().state();
     let expected = |state: &SidecarState| {
         state.label() == "waiting_for_management_group" && state.reason().contains("0 bytes left")
     };

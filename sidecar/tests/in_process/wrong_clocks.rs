@@ -29,7 +29,7 @@ fn now_ms() -> u64 {
 }
 
 async fn until_upgraded(node: &Node) {
-    until(|| node.ready().is_ok() && node.context().router().machine_version() == version::MACHINE_VERSION).await;
+    until(|| node.ready().is_ok() && node.router().machine_version() == version::MACHINE_VERSION).await;
 }
 
 async fn put(port: u16, id: Option<RequestId>) -> Result<u64, tonic::Status> {
@@ -52,7 +52,7 @@ const IDLE: Command = Command::CloseSession(SessionId(0));
 
 /// Lets many clients write once with clocks that are eight hours ahead, and waits until the partition forgets them.
 async fn forget_clients_ahead(node: &Node, clock: &SkippingClock, partition: &PartitionId) {
-    let (router, env) = (node.context().router(), node.context().env());
+    let (router, env) = (node.router(), &node.sidecar().env);
     let ahead = now_ms().saturating_add_signed(8 * HOUR_MS);
     let idle = |client| Envelope { request: Some(numbered(client, ahead)), command: IDLE };
     let written = router.write_all(partition, (1..=CLIENTS).map(idle).collect(), Deadline::for_request(env)).await;
@@ -67,7 +67,7 @@ async fn forget_clients_ahead(node: &Node, clock: &SkippingClock, partition: &Pa
 }
 
 async fn write_to_management(node: &Node) -> Result<(), Rejection> {
-    let (router, deadline) = (node.context().router(), Deadline::for_request(node.context().env()));
+    let (router, deadline) = (node.router(), Deadline::for_request(&node.sidecar().env));
     router.write(router.mint(), &PartitionId::system(), IDLE, deadline).await.map(drop)
 }
 
@@ -81,7 +81,7 @@ async fn a_member_with_a_wrong_clock_is_named_and_neither_stops_nor_dates_a_writ
     // Whichever member leads has a wrong clock in one of the turns.
     for ((node, port), (clock, ahead_ms)) in nodes.iter().zip(clocks.iter().zip([HOUR_MS, -HOUR_MS, 24 * HOUR_MS])) {
         clock.set_wall_ahead(ahead_ms);
-        let wrong = [v1::WrongClock { member: node.context().name().0.clone(), ahead_seconds: ahead_ms / 1_000 }];
+        let wrong = [v1::WrongClock { member: node.sidecar().name().0.clone(), ahead_seconds: ahead_ms / 1_000 }];
         until(|| [&client, node].iter().all(|observer| observer.status().wrong_clocks == wrong)).await;
 
         for port in [*port, client_port] {
@@ -102,7 +102,7 @@ async fn d11_writes_go_on_after_clients_with_higher_numbers_are_forgotten() {
     let clock = SkippingClock::new();
     let member = Sidecar::start_with(env_with(&clock)).await;
     until_upgraded(&member.node).await;
-    let router = member.node.context().router();
+    let router = member.node.router();
     let partition = router.locate(None, &(&MapName::from("m")).into()).unwrap().partition;
     until(|| router.with_local_machine(&partition, |it| it.version()) == Some(version::MACHINE_VERSION)).await;
     forget_clients_ahead(&member.node, &clock, &partition).await;
@@ -123,7 +123,7 @@ async fn d11_a_management_group_that_a_corrected_clock_has_left_read_only_heals_
     let (folder, clock) = (tempfile::tempdir().unwrap(), SkippingClock::new());
     clock.set_wall_ahead(8 * HOUR_MS);
     let (released, _) = begin_with(env_with(&clock), folder.path().into(), Versions::default().capped(13)).await;
-    until(|| released.ready().is_ok() && released.context().router().machine_version() == 13).await;
+    until(|| released.ready().is_ok() && released.router().machine_version() == 13).await;
     forget_clients_ahead(&released, &clock, &PartitionId::system()).await;
     released.stop().await;
     drop(released);

@@ -63,7 +63,7 @@ async fn start(mut config: Config, number: usize) -> Result<(Node, JoinHandle<()
     let options =
         Options { env, config, data_directory: PathBuf::new(), api_socket: None, api_token: None, metrics_token: None };
     let sidecar = Node::start(options).await?;
-    sidecar.context().state().wait_for(|state| *state == SidecarState::Running).await?;
+    sidecar.sidecar().state().wait_for(|state| *state == SidecarState::Running).await?;
 
     application.write_all(JOIN.as_bytes()).await?;
     let mut lines = BufReader::new(application).lines();

@@ -454,7 +454,7 @@ async fn run_sidecar(
         metrics_token: None,
     };
     let node = Node::start_with(options, sim_host.sizes, release.versions()).await.map_err(format_with_causes)?;
-    let (mut state, mut stops) = (node.context().state(), sim_host.stops.subscribe());
+    let (mut state, mut stops) = (node.sidecar().state(), sim_host.stops.subscribe());
     applications(HostRun {
         host,
         number,

@@ -216,7 +216,7 @@ async fn observe(host_run: HostRun) {
     let mut maps = MapsClient::new(channel());
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let leader = node.context().cluster_view().leader(&PartitionId::system()).map(|leading| leading.member.0);
+        let leader = node.router().cluster_view().leader(&PartitionId::system()).map(|leading| leading.member.0);
         history.observations().data_grid.leaders.insert(host, leader.unwrap_or_default());
         if !history.observations().data_grid.is_over {
             continue;
@@ -226,7 +226,7 @@ async fn observe(host_run: HostRun) {
             let page = page.into_inner();
             assert!(!page.more, "all keys are in one page");
             let keys = page.entries.into_iter().map(|entry| entry.key).collect();
-            let view = node.context().cluster_view().view().expect("the cluster view is known");
+            let view = node.router().cluster_view().view().expect("the cluster view is known");
             let recorded = view.registry.partitions().filter_map(|(_, _, partition)| partition.configuration.as_ref());
             let losses = recorded.map(|configuration| configuration.losses).sum();
             let data_grid = &mut history.observations().data_grid;

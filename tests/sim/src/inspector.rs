@@ -28,7 +28,7 @@ pub(crate) async fn inspect(host_run: HostRun) {
         let is_over = history.clients.observations().is_stopping;
         let is_transferring = history.observations().transfer_requests.remove(host);
         shut_down_leader_if_requested(&host_run).await;
-        for (id, partition) in host_run.node.context().partitions().all() {
+        for (id, partition) in host_run.node.host().partitions.all() {
             let now = partition.leadership().borrow().clone();
             if id == registers {
                 history.observations().registers.take_if(|leader| *leader == host);
@@ -104,7 +104,7 @@ async fn shut_down_leader_if_requested(host_run: &HostRun) {
     if history.observations().replica_shutdown != ReplicaShutdown::Requested {
         return;
     }
-    let mut replicas = host_run.node.context().partitions().all().into_iter();
+    let mut replicas = host_run.node.host().partitions.all().into_iter();
     if let Some((id, partition)) = replicas.find(|(_, partition)| partition.leadership().borrow().leading) {
         history.note(host, &format!("SHUT DOWN {id}"));
         let term = partition.leadership().borrow().term;

@@ -22,8 +22,8 @@ pub fn declare(host_run: &HostRun, management: &Partition) {
     if ops.is_empty() {
         return;
     }
-    let (history, host, router) = (host_run.history.clone(), host_run.host, host_run.node.context().router().clone());
-    let env = host_run.node.context().env().clone();
+    let (history, host, router) = (host_run.history.clone(), host_run.host, host_run.node.router().clone());
+    let env = host_run.node.sidecar().env.clone();
     let declaring = Declaring(host_run.history.clone());
     tokio::spawn(async move {
         let _declaring = declaring;

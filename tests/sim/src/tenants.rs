@@ -52,7 +52,7 @@ async fn declare(HostRun { host, seed, storage, node, history, .. }: HostRun) {
     let group = cluster::register_partition(seed, storage).expect("the configuration was read before").group;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(management) = node.context().partitions().get(&PartitionId::system()) else { continue };
+        let Some(management) = node.host().partitions.get(&PartitionId::system()) else { continue };
         let leadership = management.leadership().borrow().clone();
         let (number, grants) = history.observations().rights.latest().expect("the run has rules");
         if !leadership.leading || management.with_machine(|machine| number_in(machine.registry())) == Some(number) {
@@ -71,7 +71,7 @@ async fn declare(HostRun { host, seed, storage, node, history, .. }: HostRun) {
 async fn observe(HostRun { host, node, history, .. }: HostRun) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if let Some(number) = node.context().cluster_view().view().ok().and_then(|view| number_in(&view.registry)) {
+        if let Some(number) = node.router().cluster_view().view().ok().and_then(|view| number_in(&view.registry)) {
             history.observations().rights.record_known(host, number, history.now_ms());
         }
     }

@@ -67,7 +67,7 @@ async fn time_writes(HostRun { host, node, history, .. }: HostRun) {
     while node.ready().is_err() {
         tokio::time::sleep(INTERVAL).await;
     }
-    let (mut maps, state) = (MapsClient::new(application::channel()), node.context().state());
+    let (mut maps, state) = (MapsClient::new(application::channel()), node.sidecar().state());
     let (mut written, mut started_ms) = (0, history.now_ms());
     while !history.clients.observations().is_stopping {
         let request =

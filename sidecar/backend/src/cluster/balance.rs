@@ -12,6 +12,7 @@
 //! The placement is recorded before any step is taken, so the next leader can continue after a crash at any step.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{RegistryOp, ReplicaMove};
@@ -20,10 +21,12 @@ use coterie_core::{MemberName, PartitionId, placement};
 use coterie_mutants::{Point, rarely};
 use coterie_replication::Partition;
 
+use super::diagnosis::Diagnosis;
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use super::registry::{propose_as_leader, view_as_leader};
 use super::voters;
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::ClusterView;
 
 /// The session timeouts for which a move waits for an unreachable member. One that restarts keeps what it has received.
 const DEAD_SESSION_TIMEOUTS: u64 = 10;
@@ -39,16 +42,22 @@ pub(super) struct ReplicaBalancer {
 
 impl ReplicaBalancer {
     /// Records the next move, if the placement needs one.
-    pub(super) async fn step(&mut self, context: &ClusterContext, management: &Partition) {
-        let Some((term, view)) = view_as_leader(context, management) else { return };
-        let is_up = |member: &MemberName| context.is_up(member);
-        let now_ms = context.env().clock.monotonic_ms();
+    pub(super) async fn step(
+        &mut self,
+        sidecar: &LocalSidecar,
+        network: &PeerNetwork,
+        cluster_view: &ClusterView,
+        management: &Partition,
+    ) {
+        let Some((term, view)) = view_as_leader(cluster_view, management) else { return };
+        let is_up = |member: &MemberName| network.is_up(member);
+        let now_ms = sidecar.env.clock.monotonic_ms();
         self.track_moving(&view.registry, now_ms);
         let down = view.registry.members.keys().filter(|name| !is_up(name));
         self.down_since_ms =
             down.map(|name| (name.clone(), *self.down_since_ms.get(name).unwrap_or(&now_ms))).collect();
 
-        let dead_after_ms = DEAD_SESSION_TIMEOUTS * context.config().session_timeout_ms;
+        let dead_after_ms = DEAD_SESSION_TIMEOUTS * sidecar.config.session_timeout_ms;
         let is_dead =
             |name: &MemberName| self.down_since_ms.get(name).is_some_and(|since_ms| now_ms >= since_ms + dead_after_ms);
         let cancellation = placement::next_cancellation(&view.registry, &is_dead).filter(|_| view.is_serving());
@@ -76,50 +85,61 @@ impl ReplicaBalancer {
 }
 
 /// Spreads the leadership of partitions over the members.
-pub(super) struct LeaderBalancer {
+pub(super) struct LeaderBalancer<'a> {
+    sidecar: &'a LocalSidecar,
+    host: &'a ReplicaHost,
+    network: &'a PeerNetwork,
+    cluster_view: &'a ClusterView,
+    diagnosis: &'a Diagnosis,
     /// When to check the balance again.
     due_ms: u64,
     /// Targets that lagged or lacked free space. They are tried again once no other target remains.
     unfit: BTreeSet<(PartitionId, MemberName)>,
 }
 
-impl LeaderBalancer {
-    pub(super) fn new(now_ms: u64) -> Self {
-        Self { due_ms: now_ms + limits::LEADER_BALANCE_INTERVAL_MS, unfit: BTreeSet::new() }
+impl<'a> LeaderBalancer<'a> {
+    pub(super) fn new(
+        sidecar: &'a LocalSidecar,
+        host: &'a ReplicaHost,
+        network: &'a PeerNetwork,
+        cluster_view: &'a ClusterView,
+        diagnosis: &'a Diagnosis,
+    ) -> Self {
+        let due_ms = sidecar.env.clock.monotonic_ms() + limits::LEADER_BALANCE_INTERVAL_MS;
+        Self { sidecar, host, network, cluster_view, diagnosis, due_ms, unfit: BTreeSet::new() }
     }
 
     /// Transfers leaderships if another member leads too few.
-    pub(super) async fn step(&mut self, context: &ClusterContext) {
-        let now_ms = context.env().clock.monotonic_ms();
-        let Ok(view) = context.cluster_view().view() else { return };
+    pub(super) async fn step(&mut self) {
+        let now_ms = self.sidecar.env.clock.monotonic_ms();
+        let Ok(view) = self.cluster_view.view() else { return };
         if now_ms < self.due_ms && !rarely(Point::EarlyTimer) {
             if view.registry.has_rules() {
-                self.spread_idle(context, &view.registry).await;
+                self.spread_idle(&view.registry).await;
             }
             return;
         }
 
-        let (own, leaders) = (context.name(), known_leaders(context));
+        let (own, leaders) = (self.sidecar.name(), known_leaders(self.cluster_view));
         // A new leader gives every session a full timeout, which would delay the successors of a failed pod.
-        let is_fit = |id: &PartitionId, member: &MemberName| {
-            self.is_fit(context, id, member) && !has_silent_session(context, id)
-        };
+        let is_fit =
+            |id: &PartitionId, member: &MemberName| self.is_fit(id, member) && !has_silent_session(self.host, id);
         let Some((id, to)) = placement::next_leadership_transfer(&view.registry, &leaders, own, &is_fit) else {
             self.unfit.clear();
             self.due_ms = now_ms + limits::LEADER_BALANCE_INTERVAL_MS;
             return;
         };
-        let Some(local) = context.partitions().get(&id).filter(Partition::is_leading) else { return };
+        let Some(local) = self.host.partitions.get(&id).filter(Partition::is_leading) else { return };
         self.due_ms = now_ms + limits::LEADER_TRANSFER_PAUSE_MS;
         self.transfer(&local, &to).await;
     }
 
     /// Transfers a large surplus of partitions without sessions. One member tends to win the first election of every tenant.
-    async fn spread_idle(&mut self, context: &ClusterContext, registry: &ClusterRegistry) {
-        let (own, clock) = (context.name(), &context.env().clock);
+    async fn spread_idle(&mut self, registry: &ClusterRegistry) {
+        let (own, clock) = (self.sidecar.name(), &self.sidecar.env.clock);
         let is_idle = |local: &Partition| local.is_leading() && local.with_machine(|it| it.session_count() == 0);
-        let idle = |id: &PartitionId| context.partitions().get(id).filter(is_idle);
-        let mut leaders = known_leaders(context);
+        let idle = |id: &PartitionId| self.host.partitions.get(id).filter(is_idle);
+        let mut leaders = known_leaders(self.cluster_view);
 
         // The other duties wait meanwhile.
         let until_ms = clock.monotonic_ms() + limits::REGISTRY_POLL_MS;
@@ -130,7 +150,7 @@ impl LeaderBalancer {
             }
 
             let is_fit = |id: &PartitionId, member: &MemberName| {
-                targets.contains(member) && self.is_fit(context, id, member) && idle(id).is_some()
+                targets.contains(member) && self.is_fit(id, member) && idle(id).is_some()
             };
             let Some((id, to)) = placement::next_leadership_transfer(registry, &leaders, own, &is_fit) else { return };
             let Some(local) = idle(&id) else { return };
@@ -141,9 +161,9 @@ impl LeaderBalancer {
         }
     }
 
-    fn is_fit(&self, context: &ClusterContext, id: &PartitionId, member: &MemberName) -> bool {
-        context.peer_monitor().can_lead(member)
-            && !context.slowness().is_quarantined(member)
+    fn is_fit(&self, id: &PartitionId, member: &MemberName) -> bool {
+        self.network.peer_monitor.can_lead(member)
+            && !self.diagnosis.slowness().is_quarantined(member)
             && !self.unfit.contains(&(id.clone(), member.clone()))
     }
 
@@ -162,11 +182,17 @@ impl LeaderBalancer {
 
 /// Transfers all leaderships of this member whenever it is much slower than others. The periodic duties cannot do this,
 /// because they may wait for the slow part.
-pub(super) async fn transfer_while_slow(context: ClusterContext) {
+pub(crate) async fn transfer_while_slow(
+    sidecar: Arc<LocalSidecar>,
+    host: Arc<ReplicaHost>,
+    network: Arc<PeerNetwork>,
+    cluster_view: ClusterView,
+    diagnosis: Arc<Diagnosis>,
+) {
     let mut attempts = 0;
     loop {
-        context.ticker().next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)).await;
-        let transfers = transfers_to_faster(&context, attempts);
+        sidecar.ticker.next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)).await;
+        let transfers = transfers_to_faster(&sidecar, &host, &network, &cluster_view, &diagnosis, attempts);
         if transfers.is_empty() {
             continue;
         }
@@ -183,30 +209,37 @@ pub(super) async fn transfer_while_slow(context: ClusterContext) {
 }
 
 /// Returns a much faster member for each partition that this member leads. Partitions and attempts take them in turn.
-fn transfers_to_faster(context: &ClusterContext, attempts: usize) -> Vec<(Partition, MemberName)> {
-    let successors = context.slowness().successors(context.name());
-    let Some(view) = context.cluster_view().view().ok().filter(|_| !successors.is_empty()) else { return Vec::new() };
+fn transfers_to_faster(
+    sidecar: &LocalSidecar,
+    host: &ReplicaHost,
+    network: &PeerNetwork,
+    cluster_view: &ClusterView,
+    diagnosis: &Diagnosis,
+    attempts: usize,
+) -> Vec<(Partition, MemberName)> {
+    let successors = diagnosis.slowness().successors(sidecar.name());
+    let Some(view) = cluster_view.view().ok().filter(|_| !successors.is_empty()) else { return Vec::new() };
 
     // A management group in memory has an election of its own.
-    let is_movable = |id: &PartitionId| !(id.group.is_system() && voters::is_in_memory(context));
-    let led = context.partitions().all().into_iter().filter(|(id, local)| local.is_leading() && is_movable(id));
+    let is_movable = |id: &PartitionId| !(id.group.is_system() && voters::is_in_memory(sidecar, cluster_view));
+    let led = host.partitions.all().into_iter().filter(|(id, local)| local.is_leading() && is_movable(id));
     let transfers = led.zip(attempts..).filter_map(|((id, local), turn)| {
         let (_, partition) = view.registry.partition(&id)?;
         let hosts = partition.replicas.iter().map(|(name, _)| name);
         let targets: Vec<_> =
-            hosts.filter(|name| successors.contains(name) && context.peer_monitor().can_lead(name)).collect();
+            hosts.filter(|name| successors.contains(name) && network.peer_monitor.can_lead(name)).collect();
         Some((local, targets[turn.checked_rem(targets.len())?].clone()))
     });
     transfers.collect()
 }
 
-fn has_silent_session(context: &ClusterContext, id: &PartitionId) -> bool {
-    let replica = context.session_trackers().get(id).zip(context.partitions().get(id));
+fn has_silent_session(host: &ReplicaHost, id: &PartitionId) -> bool {
+    let replica = host.session_trackers.get(id).zip(host.partitions.get(id));
     replica.is_some_and(|(tracker, local)| tracker.has_silent_session(&local))
 }
 
-fn known_leaders(context: &ClusterContext) -> BTreeMap<PartitionId, MemberName> {
-    context.cluster_view().leaders().into_iter().map(|(id, leading)| (id, leading.member)).collect()
+fn known_leaders(cluster_view: &ClusterView) -> BTreeMap<PartitionId, MemberName> {
+    cluster_view.leaders().into_iter().map(|(id, leading)| (id, leading.member)).collect()
 }
 
 /// Returns the members that lead at least [`limits::IDLE_LEADER_SURPLUS_MIN`] fewer partitions than `own`.

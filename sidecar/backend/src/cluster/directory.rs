@@ -5,29 +5,31 @@ use coterie_core::{Revision, command};
 use coterie_proto::peer;
 use tonic::Status;
 
-use super::tenancy::{self, Viewer};
+use super::registry_changes::SentViews;
+use super::tenancy::{RulesLease, Viewer};
 use super::{memory_management, registry_changes};
-use crate::cluster::context::ClusterContext;
-use crate::routing::cluster_view::RegistryView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
 use crate::transport::client::to_wire;
 
 /// Answers a sidecar that polls for the view. It gets only the changes if it has a view that this member has sent.
 pub(crate) fn serve(
-    context: &ClusterContext,
+    cluster_view: &ClusterView,
+    rules_lease: &RulesLease,
+    sent_views: &SentViews,
     viewer: &Viewer,
     request: peer::RegistryRequest,
 ) -> Result<peer::RegistryResponse, Status> {
-    let rules_valid_ms = tenancy::remaining_ms(context);
-    let view = tenancy::view_for(context, viewer)?;
+    let rules_valid_ms = rules_lease.remaining_ms();
+    let view = rules_lease.view_for(viewer)?;
     if view.is_partial {
         return Err(Status::unavailable("a client sidecar has only a part of the registry"));
     }
 
-    let mut response = peer::RegistryResponse { rules_valid_ms, ..without_registry(context, &view) };
+    let mut response = peer::RegistryResponse { rules_valid_ms, ..without_registry(cluster_view, &view) };
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {
-        let base = has_changes(&view).then(|| context.0.sent_views.advance(Revision(request.known_revision), &view));
+        let base = has_changes(&view).then(|| sent_views.advance(Revision(request.known_revision), &view));
         let base = base.flatten().map(|base| RegistryView { registry: shown_to(viewer, &base.registry), ..*base });
         set_registry(&mut response, base.as_ref(), &shown_to(viewer, &view.registry));
     }
@@ -66,8 +68,8 @@ pub(super) fn encode(registry: &ClusterRegistry) -> bytes::Bytes {
     command::encode(&registry.with_clients_as_members()).into()
 }
 
-pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) -> peer::RegistryResponse {
-    let leading = context.cluster_view().leaders().into_iter().map(|(partition, leading)| peer::Leading {
+pub(super) fn without_registry(cluster_view: &ClusterView, view: &RegistryView) -> peer::RegistryResponse {
+    let leading = cluster_view.leaders().into_iter().map(|(partition, leading)| peer::Leading {
         generation: view.generation(&partition).unwrap_or_default(),
         partition: Some(to_wire(&partition)),
         leader: leading.member.0,

@@ -1,16 +1,19 @@
 //! The periodic duties of a member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_replication::Partition;
 
 use super::balance::{LeaderBalancer, ReplicaBalancer};
 use super::clients::AbsentClients;
-use super::groups::declare_partition_groups;
+use super::declared_rules::Declarations;
+use super::diagnosis::Diagnosis;
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use super::registry_sync::learn_addresses;
 use super::replacement::EmptyDirectories;
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
+use crate::routing::router::Router;
 
 /// What the management group's leader remembers between rounds. It forgets all of it when it stops leading.
 #[derive(Default)]
@@ -21,30 +24,40 @@ struct LeaderState {
 }
 
 /// Runs the periodic duties of every member, and those of the management group's leader while this member leads.
-pub(super) async fn run(context: ClusterContext) {
-    let stop = context.stopping();
+pub(crate) async fn run(
+    sidecar: Arc<LocalSidecar>,
+    host: Arc<ReplicaHost>,
+    network: Arc<PeerNetwork>,
+    router: Router,
+    declarations: Arc<Declarations>,
+    diagnosis: Arc<Diagnosis>,
+) {
+    let stop = sidecar.stopping();
     let mut as_leader = LeaderState::default();
-    let mut leaders = LeaderBalancer::new(context.env().clock.monotonic_ms());
+    let mut leaders = LeaderBalancer::new(&sidecar, &host, &network, router.cluster_view(), &diagnosis);
     loop {
-        let led = context.management_replica().filter(Partition::is_leading);
+        let led = host.management_replica().filter(Partition::is_leading);
         // The leader's configuration may lack a group that others host (S88), so every member declares its own groups.
-        declare_partition_groups(&context).await;
-        super::copies::record_volume(&context);
-        super::recovery::report_jumps(&context).await;
-        leaders.step(&context).await;
-        if let Ok(view) = context.cluster_view().view() {
-            learn_addresses(&context, &view.registry);
+        declarations.declare_partition_groups().await;
+        super::copies::record_volume(&sidecar);
+        super::recovery::report_jumps(&host, &router).await;
+        leaders.step().await;
+        if let Ok(view) = router.cluster_view().view() {
+            learn_addresses(&sidecar, &network, &view.registry);
         }
         match led {
             Some(management) => {
-                as_leader.absent.unregister_overdue(&context).await;
-                as_leader.empty_directories.replace_lost_directories(&context, &management).await;
-                as_leader.moves.step(&context, &management).await;
+                as_leader.absent.unregister_overdue(&sidecar, &network, &router).await;
+                as_leader
+                    .empty_directories
+                    .replace_lost_directories(&sidecar, &network, router.cluster_view(), &management)
+                    .await;
+                as_leader.moves.step(&sidecar, &network, router.cluster_view(), &management).await;
             }
             None => as_leader = LeaderState::default(),
         }
         tokio::select! {
-            () = context.ticker().next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
+            () = sidecar.ticker.next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
             () = stop.cancelled() => return,
         }
     }

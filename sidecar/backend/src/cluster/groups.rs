@@ -6,92 +6,93 @@ use coterie_core::placement::{self, Candidate};
 use coterie_core::registry::PartitionGroupRecord;
 use coterie_core::{ErrorCode, PartitionGroupName, Rejection};
 
-use super::declared_rules;
+use super::declared_rules::Declarations;
+use super::parts::LocalSidecar;
 use crate::base::deadline::Deadline;
-use crate::cluster::context::ClusterContext;
-use crate::routing::cluster_view::RegistryView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
+use crate::routing::router::Router;
 
 /// Returns the reason if the cluster must have no partition groups but those of a backup.
-pub(crate) fn awaited_restore(context: &ClusterContext, view: &RegistryView) -> Option<&'static str> {
+pub(crate) fn awaited_restore(sidecar: &LocalSidecar, view: &RegistryView) -> Option<&'static str> {
     if view.registry.restoring.is_some() {
         return Some("a restore has not finished; if it has failed, run `coterie restore` again");
     }
-    (context.config().awaits_restore && view.is_new())
-        .then_some("the cluster waits for a backup; run `coterie restore`")
+    (sidecar.config.awaits_restore && view.is_new()).then_some("the cluster waits for a backup; run `coterie restore`")
 }
 
-/// Returns a configured partition group that has not been created yet.
-pub(crate) fn uncreated<'a>(context: &'a ClusterContext, view: &RegistryView) -> Option<&'a PartitionGroupName> {
-    let seen = context.seen_groups();
-    let is_uncreated = |name: &&PartitionGroupName| {
-        !view.registry.partition_groups.contains_key(*name) && seen.get(*name) != Some(&view.history())
-    };
-    context.config().partition_groups.keys().find(is_uncreated)
-}
-
-/// Creates each configured partition group once all its members are registered, and its rules are recorded.
-pub(super) async fn declare_partition_groups(context: &ClusterContext) {
-    Box::pin(declared_rules::record_file(context)).await;
-    let Ok(view) = context.cluster_view().view() else { return };
-    if awaited_restore(context, &view).is_some() {
-        return;
+impl Declarations {
+    /// Returns a configured partition group that has not been created yet.
+    pub(crate) fn uncreated<'a>(&'a self, view: &RegistryView) -> Option<&'a PartitionGroupName> {
+        let seen = self.seen_groups();
+        let is_uncreated = |name: &&PartitionGroupName| {
+            !view.registry.partition_groups.contains_key(*name) && seen.get(*name) != Some(&view.history())
+        };
+        self.sidecar.config.partition_groups.keys().find(is_uncreated)
     }
-    let history = view.history();
-    let mut declared: Vec<_> = context.config().partition_groups.iter().collect();
-    // The default comes first: until it is recorded, a sidecar without a configured default uses the only existing
-    // group.
-    declared.sort_by_key(|(name, _)| Some(*name) != context.config().default_partition_group.as_ref());
-    for (name, group) in declared {
-        if let Some(recorded) = view.registry.partition_groups.get(name) {
-            if context.seen_groups().insert(name.clone(), history).is_none()
-                && let Some(problem) = describe_conflict(name, group, recorded, "cluster")
-            {
-                tracing::error!("{problem}");
-            }
-            continue;
+
+    /// Creates each configured partition group once all its members are registered, and its rules are recorded.
+    pub(super) async fn declare_partition_groups(&self) {
+        Box::pin(self.record_file()).await;
+        let Ok(view) = self.router.cluster_view().view() else { return };
+        if awaited_restore(&self.sidecar, &view).is_some() {
+            return;
         }
-        if context.seen_groups().get(name) == Some(&history) || declared_rules::pending(context, &view, name).is_some()
-        {
-            continue;
-        }
-        let candidates: Option<Vec<Candidate>> =
-            group.members.iter().map(|member| view.registry.members.get(member).map(Candidate::from)).collect();
-        let Some(candidates) = candidates else { continue };
-        // The default of `min-in-sync` depends on the versions of all voters, which a new cluster learns as they register.
-        let mut voters = context.config().management.iter().flat_map(|management| &management.members);
-        let is_new = !view.is_serving();
-        if group.partitions.is_none() && is_new && !voters.all(|voter| view.registry.members.contains_key(voter)) {
-            continue;
-        }
-        let supported = view.registry.members.values().map(|member| member.machine_version).min();
-        let supported = supported.unwrap_or_default().max(view.machine_version);
-        let count = group.partitions_to_create();
-        let partitions = match placement::place(count, group.replicas, &candidates) {
-            Ok(partitions) => partitions,
-            Err(rejection) => {
-                tracing::warn!(partition_group = %name, reason = %rejection.message, "partition group not created, placement failed");
+        let history = view.history();
+        let mut declared: Vec<_> = self.sidecar.config.partition_groups.iter().collect();
+        // The default comes first: until it is recorded, a sidecar without a configured default uses the only existing
+        // group.
+        declared.sort_by_key(|(name, _)| Some(*name) != self.sidecar.config.default_partition_group.as_ref());
+        for (name, group) in declared {
+            if let Some(recorded) = view.registry.partition_groups.get(name) {
+                if self.seen_groups().insert(name.clone(), history).is_none()
+                    && let Some(problem) = describe_conflict(name, group, recorded, "cluster")
+                {
+                    tracing::error!("{problem}");
+                }
                 continue;
             }
-        };
-        let record = PartitionGroupRecord {
-            name: name.clone(),
-            protocol: group.protocol,
-            partitions,
-            replicas: group.replicas,
-            members: if group.is_pinned { group.members.clone() } else { Vec::new() },
-            is_asynchronous: group.is_asynchronous,
-            extra_sets: Vec::new(),
-            min_in_sync: group.min_in_sync_to_create(supported),
-            generation: 0,
-        };
-        let deadline = Deadline::for_request(context.env());
-        match create_partition_group(context, record, deadline).await {
-            Ok(_) => {
-                context.seen_groups().insert(name.clone(), history);
-                tracing::info!(partition_group = %name, "partition group created");
+            if self.seen_groups().get(name) == Some(&history) || self.pending(&view, name).is_some() {
+                continue;
             }
-            Err(rejection) => {
-                tracing::warn!(partition_group = %name, reason = %rejection.message, "partition group creation failed")
+            let candidates: Option<Vec<Candidate>> =
+                group.members.iter().map(|member| view.registry.members.get(member).map(Candidate::from)).collect();
+            let Some(candidates) = candidates else { continue };
+            // The default of `min-in-sync` depends on the versions of all voters, which a new cluster learns as they register.
+            let mut voters = self.sidecar.config.management.iter().flat_map(|management| &management.members);
+            let is_new = !view.is_serving();
+            if group.partitions.is_none() && is_new && !voters.all(|voter| view.registry.members.contains_key(voter)) {
+                continue;
+            }
+            let supported = view.registry.members.values().map(|member| member.machine_version).min();
+            let supported = supported.unwrap_or_default().max(view.machine_version);
+            let count = group.partitions_to_create();
+            let partitions = match placement::place(count, group.replicas, &candidates) {
+                Ok(partitions) => partitions,
+                Err(rejection) => {
+                    tracing::warn!(partition_group = %name, reason = %rejection.message, "partition group not created, placement failed");
+                    continue;
+                }
+            };
+            let record = PartitionGroupRecord {
+                name: name.clone(),
+                protocol: group.protocol,
+                partitions,
+                replicas: group.replicas,
+                members: if group.is_pinned { group.members.clone() } else { Vec::new() },
+                is_asynchronous: group.is_asynchronous,
+                extra_sets: Vec::new(),
+                min_in_sync: group.min_in_sync_to_create(supported),
+                generation: 0,
+            };
+            let deadline = self.router.request_deadline();
+            match create_partition_group(&self.sidecar, &self.router, record, deadline).await {
+                Ok(_) => {
+                    self.seen_groups().insert(name.clone(), history);
+                    tracing::info!(partition_group = %name, "partition group created");
+                }
+                Err(rejection) => {
+                    tracing::warn!(partition_group = %name, reason = %rejection.message, "partition group creation failed")
+                }
             }
         }
     }
@@ -99,9 +100,9 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
 
 /// Describes the first partition group whose configuration here conflicts with the cluster's. The cluster's stays in
 /// force.
-pub(crate) fn conflict(context: &ClusterContext) -> Option<String> {
-    let view = context.cluster_view().view().ok()?;
-    let mut declared = context.config().partition_groups.iter();
+pub(crate) fn conflict(sidecar: &LocalSidecar, cluster_view: &ClusterView) -> Option<String> {
+    let view = cluster_view.view().ok()?;
+    let mut declared = sidecar.config.partition_groups.iter();
     declared
         .find_map(|(name, group)| describe_conflict(name, group, view.registry.partition_groups.get(name)?, "cluster"))
 }
@@ -134,15 +135,16 @@ pub(super) fn describe_conflict(
 
 /// Creates a partition group.
 pub(crate) async fn create_partition_group(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
+    router: &Router,
     record: PartitionGroupRecord,
     deadline: Deadline,
 ) -> Result<PartitionGroupRecord, Rejection> {
-    if let Some(reason) = awaited_restore(context, &*context.cluster_view().view()?) {
+    if let Some(reason) = awaited_restore(sidecar, &*router.cluster_view().view()?) {
         return Err(Rejection::new(ErrorCode::Overloaded, reason));
     }
-    super::default_group::pin(context, &record.name, deadline).await?;
-    match context.router().write_registry(RegistryOp::CreatePartitionGroup(record), deadline).await? {
+    super::default_group::pin(sidecar, router, &record.name, deadline).await?;
+    match router.write_registry(RegistryOp::CreatePartitionGroup(record), deadline).await? {
         (_, Reply::PartitionGroup(record)) => Ok(*record),
         _ => Err(Rejection::new(ErrorCode::Internal, "unexpected reply to the creation of a partition group")),
     }
@@ -150,13 +152,13 @@ pub(crate) async fn create_partition_group(
 
 /// Deletes a partition group. Without `force` it must be empty.
 pub(crate) async fn delete_partition_group(
-    context: &ClusterContext,
+    router: &Router,
     name: PartitionGroupName,
     force: bool,
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     if !force {
-        context.router().reserve_all_locks(&name, deadline).await?;
+        router.reserve_all_locks(&name, deadline).await?;
     }
-    context.router().write_registry(RegistryOp::DeletePartitionGroup { name, force }, deadline).await.map(drop)
+    router.write_registry(RegistryOp::DeletePartitionGroup { name, force }, deadline).await.map(drop)
 }

@@ -6,9 +6,11 @@
 //! non-voter:  registry_sync (poll peers for the registry) ───┘
 //! ```
 //!
+//! A duty gets only the parts that it uses. `node/assembly.rs` builds them, and `node/duties.rs` starts the duties.
+//!
 //! | module | job |
 //! |---|---|
-//! | [`context`] | the state that all of these share |
+//! | [`parts`] | what many duties use, beside the router and its cluster view |
 //! | `bootstrap`, `voters` | form or open the management group; remember its voters |
 //! | `registration`, `clients` | record this member in the registry; unregister absent client sidecars |
 //! | `registry`, `registry_sync`, `registry_changes` | keep the cluster view current, from the local replica or from peers |
@@ -22,92 +24,45 @@
 //! | `restore`, `staging` | take over the partitions of a backup |
 //! | `copies` | continue from copied volumes |
 //! | [`memory_management`] | a management group without disks |
-//! | [`status`], `remote_status`, `quorum`, `slow_parts`, `wrong_clocks`, `readiness` | what people and probes see |
-
-use crate::base::state::SidecarState;
-use context::ClusterContext;
-use voters::{is_in_memory, is_voter};
+//! | [`status`], `remote_status`, `quorum`, `diagnosis`, `slow_parts`, `wrong_clocks`, `readiness` | what people and probes see |
 
 pub(crate) mod admission;
-mod balance;
+pub(crate) mod balance;
 pub(crate) mod bootstrap;
 mod cleanup;
 pub(crate) mod clients;
-pub mod context;
 pub(crate) mod copies;
 pub(crate) mod declared_rules;
 pub(crate) mod default_group;
+pub(crate) mod diagnosis;
 pub(crate) mod directory;
-mod duties;
+pub(crate) mod duties;
 pub(crate) mod groups;
 pub mod memory_management;
-mod names;
+pub(crate) mod names;
 pub(crate) mod namespace_moves;
+pub mod parts;
 pub(crate) mod predecessor;
-mod quorum;
-mod quotas;
-pub mod readiness;
+pub(crate) mod quorum;
+pub(crate) mod quotas;
+pub(crate) mod readiness;
 mod reconfiguration;
 pub(crate) mod recovery;
-mod registration;
+pub(crate) mod registration;
 mod registry;
-mod registry_changes;
-mod registry_sync;
-pub mod remote_status;
+pub(crate) mod registry_changes;
+pub(crate) mod registry_sync;
+pub(crate) mod remote_status;
 mod replacement;
 mod replica_reports;
-mod replicas;
+pub(crate) mod replicas;
 pub(crate) mod restore;
 pub(crate) mod slow_parts;
-mod staging;
+pub(crate) mod staging;
 pub mod status;
-mod subscription;
+pub(crate) mod subscription;
 pub(crate) mod tenancy;
 pub(crate) mod topology;
 pub(crate) mod versions;
 pub(crate) mod voters;
 mod wrong_clocks;
-
-/// Runs until the process stops or the data directory is refused. Calls `on_running` once this member has registered.
-pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
-    match context.is_client() {
-        true => context.peers().spawn_until_stop("subscription", Box::pin(subscription::run(context.clone()))),
-        false => context.spawn("registry-sync", registry_sync::poll_peers(context.clone())),
-    }
-    if !Box::pin(copies::settle(&context)).await {
-        return;
-    }
-    if is_in_memory(&context) {
-        context.spawn("memory-management", memory_management::run(context.clone()));
-    } else if is_voter(&context) {
-        if !bootstrap::open_management_group(&context).await {
-            return;
-        }
-    } else {
-        context.set_state(SidecarState::WaitingForManagementGroup { reason: String::new() });
-    }
-    if !registration::register(&context).await {
-        return;
-    }
-    tenancy::confirm_at_registration(&context);
-    context.set_state(SidecarState::Running);
-    match context.is_client() {
-        true => context.peers().spawn_until_stop("duties", Box::pin(clients::run_duties(context.clone()))),
-        false => context.spawn("duties", duties::run(context.clone())),
-    }
-    context.peers().spawn_until_stop("default-group", Box::pin(default_group::follow(context.clone())));
-    context.peers().spawn_until_stop("quorum", Box::pin(quorum::log_changes(context.clone())));
-    if !context.is_client() {
-        context.peers().spawn_until_stop("evict-names", Box::pin(names::evict_unused(context.clone())));
-        context.peers().spawn_until_stop("record-names", Box::pin(names::record_used(context.clone())));
-        context.peers().spawn_until_stop("quota-names", Box::pin(names::evict_for_quotas(context.clone())));
-        context.peers().spawn_until_stop("quota-usage", Box::pin(quotas::follow_usage(context.clone())));
-        context.peers().spawn_until_stop("quota-trim", Box::pin(quotas::trim_retained(context.clone())));
-        context.peers().spawn_until_stop("outcomes", Box::pin(quotas::bound_outcomes(context.clone())));
-        context.peers().spawn_until_stop("origin", Box::pin(copies::renew_origin_after_changes(context.clone())));
-        context.peers().spawn_until_stop("slow-parts", Box::pin(slow_parts::watch(context.clone())));
-        context.peers().spawn_until_stop("slow-leader", Box::pin(balance::transfer_while_slow(context.clone())));
-    }
-    on_running();
-    registry_sync::apply_views(context).await;
-}

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{NameUsage, RegistryOp};
@@ -17,9 +18,10 @@ use coterie_core::registry::{PrimitiveAddress, PrimitiveRecord};
 use coterie_core::{PartitionId, Primitive, PrimitiveKind, Rejection, Revision, routing};
 use coterie_replication::Partition;
 
-use crate::cluster::context::ClusterContext;
+use super::parts::{LocalSidecar, ReplicaHost};
 use crate::routing::cluster_view::{ClusterView, RegistryView};
 use crate::routing::location::address;
+use crate::routing::router::Router;
 
 #[cfg(test)]
 mod tests;
@@ -40,24 +42,24 @@ trait EvictionRequests {
     async fn evict(&self, addresses: Vec<PrimitiveAddress>, as_of: Revision) -> Result<(), Rejection>;
 }
 
-impl EvictionRequests for ClusterContext {
+impl EvictionRequests for Router {
     fn leads_management_group(&self) -> bool {
-        self.management_replica().is_some_and(|management| management.is_leading())
+        self.leads(&PartitionId::system())
     }
 
     async fn read_usage(&self, partition: &PartitionId, names: Vec<Primitive>) -> Result<Vec<NameUsage>, Rejection> {
-        self.router().read_usage(partition, names, self.attempt_deadline()).await
+        self.read_usage(partition, names, self.attempt_deadline()).await
     }
 
     async fn evict(&self, addresses: Vec<PrimitiveAddress>, as_of: Revision) -> Result<(), Rejection> {
         let op = RegistryOp::EvictPrimitives { addresses, as_of };
-        self.router().write_registry(op, self.attempt_deadline()).await.map(drop)
+        self.write_registry(op, self.attempt_deadline()).await.map(drop)
     }
 }
 
 /// Evicts records whenever this member leads the management group and there are too many.
-pub(super) async fn evict_unused(context: ClusterContext) {
-    evict_beyond(PRIMITIVES_KEPT, context.cluster_view(), &context).await;
+pub(crate) async fn evict_unused(router: Router) {
+    evict_beyond(PRIMITIVES_KEPT, router.cluster_view(), &router).await;
 }
 
 async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl EvictionRequests) {
@@ -85,19 +87,19 @@ async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl Eviction
 }
 
 /// Evicts the records of partition groups above three quarters of their quota of names, which is below the alert.
-pub(super) async fn evict_for_quotas(context: ClusterContext) {
+pub(crate) async fn evict_for_quotas(sidecar: Arc<LocalSidecar>, router: Router) {
     let has_quota = |view: &RegistryView| view.registry.tenancies.values().any(|it| it.quota.names.is_some());
     let (mut pauses, mut aged) = (BTreeMap::new(), Revision(0));
     loop {
-        context.ticker().next_multiple(PAUSE).await;
-        let view = context.cluster_view().wait_for(has_quota).await;
+        sidecar.ticker.next_multiple(PAUSE).await;
+        let view = router.cluster_view().wait_for(has_quota).await;
         // A name is recorded before its first write, so a new record only seems unused.
         let aged = std::mem::replace(&mut aged, view.revision);
         pauses.retain(|_, left: &mut Duration| {
             *left = left.saturating_sub(PAUSE);
             !left.is_zero()
         });
-        if !context.leads_management_group() {
+        if !router.leads_management_group() {
             continue;
         }
 
@@ -110,7 +112,7 @@ pub(super) async fn evict_for_quotas(context: ClusterContext) {
             let mut records: Vec<_> = view.registry.primitives.of_group(group).collect();
             let count = records.len();
             records.retain(|(_, record)| record.since <= aged && (is_crowded || record.is_deleted));
-            if count <= kept || evict_oldest(&context, &view, records).await == 0 {
+            if count <= kept || evict_oldest(&router, &view, records).await == 0 {
                 pause.insert(PAUSE_MAX.min(PAUSE * (count / BATCH) as u32));
             }
         }
@@ -177,17 +179,17 @@ async fn find_unused(
 }
 
 /// Records the names that are in use without a record, in the partitions that this member leads.
-pub(super) async fn record_used(context: ClusterContext) {
+pub(crate) async fn record_used(sidecar: Arc<LocalSidecar>, host: Arc<ReplicaHost>, router: Router) {
     let mut checked = BTreeMap::new();
     loop {
-        context.ticker().next_multiple(PAUSE).await;
-        let registry_revision = context.cluster_view().wait_for(RegistryView::is_serving).await.revision;
+        sidecar.ticker.next_multiple(PAUSE).await;
+        let registry_revision = router.cluster_view().wait_for(RegistryView::is_serving).await.revision;
 
         let before = std::mem::take(&mut checked);
-        for (id, partition) in context.partitions().all() {
+        for (id, partition) in host.partitions.all() {
             let revisions = (registry_revision, partition.with_machine(|machine| machine.revision()));
             let is_due = partition.is_leading() && before.get(&id) != Some(&revisions);
-            if is_due && let Err(rejection) = record_partition(&context, &id, &partition).await {
+            if is_due && let Err(rejection) = record_partition(&sidecar, &router, &id, &partition).await {
                 tracing::debug!(partition = %id, %rejection, "recording names in use failed, retrying");
             } else if partition.is_leading() {
                 checked.insert(id, revisions);
@@ -196,14 +198,19 @@ pub(super) async fn record_used(context: ClusterContext) {
     }
 }
 
-async fn record_partition(context: &ClusterContext, id: &PartitionId, partition: &Partition) -> Result<(), Rejection> {
+async fn record_partition(
+    sidecar: &LocalSidecar,
+    router: &Router,
+    id: &PartitionId,
+    partition: &Partition,
+) -> Result<(), Rejection> {
     let mut after = None;
     loop {
         let mut names: Vec<_> =
             partition.with_machine(|machine| machine.names_after(after.as_ref()).take(BATCH).collect());
         for primitive in &names {
             if partition.with_machine(|machine| machine.usage(primitive)) == NameUsage::InUse {
-                record_if_missing(context, id, primitive).await?;
+                record_if_missing(router, id, primitive).await?;
             }
         }
 
@@ -211,23 +218,23 @@ async fn record_partition(context: &ClusterContext, id: &PartitionId, partition:
             return Ok(());
         }
         after = names.pop();
-        context.ticker().next_multiple(PAUSE).await;
+        sidecar.ticker.next_multiple(PAUSE).await;
     }
 }
 
-async fn record_if_missing(context: &ClusterContext, id: &PartitionId, primitive: &Primitive) -> Result<(), Rejection> {
-    let (router, deadline) = (context.router(), context.attempt_deadline());
+async fn record_if_missing(router: &Router, id: &PartitionId, primitive: &Primitive) -> Result<(), Rejection> {
+    let deadline = router.attempt_deadline();
     let location = router.locate(Some(id.group.as_str()), primitive)?;
     if location.is_recorded || location.partition != *id || router.is_recorded(location.address(), deadline).await? {
         return Ok(());
     }
 
     // A deletion reaches the partition first and the registry second. One that overlaps must leave no record behind.
-    let usage = || router.read_usage(id, vec![primitive.clone()], context.attempt_deadline());
+    let usage = || router.read_usage(id, vec![primitive.clone()], router.attempt_deadline());
     if usage().await? == [NameUsage::InUse] {
-        router.record_in_place(&location, context.attempt_deadline()).await?;
+        router.record_in_place(&location, router.attempt_deadline()).await?;
         if usage().await? == [NameUsage::Absent] {
-            router.forget(&location, context.attempt_deadline()).await?;
+            router.forget(&location, router.attempt_deadline()).await?;
         }
     }
     Ok(())

@@ -1,11 +1,13 @@
 //! Logs the loss and the return of quorums, as this sidecar sees them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::parts::{LocalSidecar, PeerNetwork};
+use super::status::StatusCollector;
 use crate::base::state::SidecarState;
-use crate::cluster::context::ClusterContext;
-use crate::cluster::status;
+use crate::routing::cluster_view::ClusterView;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -14,18 +16,23 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_BEFORE_LOGGING: u32 = 4;
 
 /// Logs each loss and return of a quorum once.
-pub(crate) async fn log_changes(context: ClusterContext) {
+pub(crate) async fn log_changes(
+    sidecar: Arc<LocalSidecar>,
+    network: Arc<PeerNetwork>,
+    cluster_view: ClusterView,
+    status: Arc<StatusCollector>,
+) {
     let mut outage = Outage::default();
-    let (mut peers, mut leaders) = (context.peer_monitor().changes(), context.cluster_view().subscribe_to_leaders());
-    while *context.state().borrow() == SidecarState::Running {
-        let groups = status::partition_groups(&context);
+    let (mut peers, mut leaders) = (network.peer_monitor.changes(), cluster_view.subscribe_to_leaders());
+    while *sidecar.state().borrow() == SidecarState::Running {
+        let groups = status.partition_groups();
         let without_quorum = groups.iter().flat_map(|group| {
             let partitions = group.partitions.iter().filter(|partition| !partition.has_quorum);
             partitions.map(|partition| format!("{}/{}", group.name, partition.partition))
         });
         let Change { lost, restored } = outage.observe(without_quorum.collect());
         if !lost.is_empty() {
-            let (partitions, unreachable) = (list(lost), list(status::unreachable_hosts(&context, &groups)));
+            let (partitions, unreachable) = (list(lost), list(status.unreachable_hosts(&groups)));
             tracing::warn!(
                 partitions,
                 unreachable,
@@ -36,7 +43,7 @@ pub(crate) async fn log_changes(context: ClusterContext) {
             tracing::info!(partitions = list(restored), "quorum restored");
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if context.is_client() && outage.differing_checks == 0 {
+        if sidecar.is_client() && outage.differing_checks == 0 {
             tokio::select! {
                 _ = peers.changed() => {}
                 _ = leaders.changed() => {}

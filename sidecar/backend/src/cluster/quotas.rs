@@ -12,20 +12,21 @@ use coterie_core::{MemberName, PartitionGroupName, PartitionId};
 use coterie_proto::v1;
 use coterie_replication::{MemoryQuota, Partition};
 
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use super::replica_reports;
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
-use crate::routing::cluster_view::RegistryView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
 use crate::routing::location::address;
+use crate::routing::router::Router;
 
 const INTERVAL: Duration = Duration::from_millis(limits::QUOTA_INTERVAL_MS);
 /// The commands that trim one partition in an interval. They drop more names than it can create in that time.
 const TRIMS_MAX: usize = 64;
 
 /// Gives the local replicas the memory quotas of the cluster view, where those differ.
-pub(super) fn apply(context: &ClusterContext) {
-    let Ok(view) = context.cluster_view().view() else { return };
-    for (group, replicas) in hosted_groups(context) {
+pub(super) fn apply(host: &ReplicaHost, cluster_view: &ClusterView) {
+    let Ok(view) = cluster_view.view() else { return };
+    for (group, replicas) in hosted_groups(host) {
         let bytes = view.registry.quota(&group).memory_bytes;
         if replicas.iter().any(|replica| replica.memory_quota().map(|quota| quota.bytes) != bytes) {
             let remote = replicas.iter().find_map(Partition::memory_quota).map(|quota| quota.remote);
@@ -35,54 +36,59 @@ pub(super) fn apply(context: &ClusterContext) {
 }
 
 /// Keeps the usage of remote partitions current. One whose leader does not respond counts as it last did.
-pub(super) async fn follow_usage(context: ClusterContext) {
+pub(crate) async fn follow_usage(
+    sidecar: Arc<LocalSidecar>,
+    host: Arc<ReplicaHost>,
+    network: Arc<PeerNetwork>,
+    cluster_view: ClusterView,
+) {
     let mut remote = BTreeMap::<PartitionId, ChargedMemory>::new();
     // An allowance tests every identity against the group's rules, so it is kept until the registry changes.
     let (mut allowances, mut allowances_view) = (BTreeMap::new(), Weak::new());
     loop {
-        let wanted = remote_partitions(&context, &*wait_for_memory_quota(&context).await);
-        let leader = |id| context.cluster_view().leader(id).map(|leader| leader.member);
+        let wanted = remote_partitions(&host, &*wait_for_memory_quota(&cluster_view).await);
+        let leader = |id| cluster_view.leader(id).map(|leader| leader.member);
         let leaders: BTreeSet<MemberName> = wanted.iter().filter_map(leader).collect();
-        for ((member, id), report) in replica_reports::ask(&context, leaders).await {
-            if context.cluster_view().leader(&id).is_some_and(|leader| leader.member == member) {
+        for ((member, id), report) in replica_reports::ask(&network, leaders).await {
+            if cluster_view.leader(&id).is_some_and(|leader| leader.member == member) {
                 let used = ChargedMemory { bytes: report.memory_bytes, coordination_bytes: report.coordination_bytes };
                 remote.insert(id, used);
             }
         }
-        remote.retain(|id, _| wanted.contains(id) && context.partitions().get(id).is_none());
+        remote.retain(|id, _| wanted.contains(id) && host.partitions.get(id).is_none());
 
-        if let Ok(view) = context.cluster_view().view() {
+        if let Ok(view) = cluster_view.view() {
             if allowances_view.as_ptr() != Arc::as_ptr(&view) {
                 (allowances, allowances_view) = (BTreeMap::new(), Arc::downgrade(&view));
             }
-            for (group, replicas) in hosted_groups(&context) {
+            for (group, replicas) in hosted_groups(&host) {
                 let others = remote.iter().filter(|(id, _)| id.group == group).map(|(_, used)| *used).sum();
                 let bytes = view.registry.quota(&group).memory_bytes;
                 let allowance = allowances.entry(group).or_insert_with_key(|it| Allowance::of(&view.registry, it));
                 MemoryQuota::set(&replicas, bytes, *allowance, others);
             }
         }
-        context.ticker().next_multiple(INTERVAL).await;
+        sidecar.ticker.next_multiple(INTERVAL).await;
     }
 }
 
 /// Returns the partitions that share a memory quota with a local replica, and have none here.
-fn remote_partitions(context: &ClusterContext, view: &RegistryView) -> BTreeSet<PartitionId> {
-    let mut hosted = hosted_groups(context);
+fn remote_partitions(host: &ReplicaHost, view: &RegistryView) -> BTreeSet<PartitionId> {
+    let mut hosted = hosted_groups(host);
     hosted.retain(|group, _| view.registry.quota(group).memory_bytes.is_some());
     let all = view.registry.partitions().map(|(id, ..)| id);
-    all.filter(|id| hosted.contains_key(&id.group) && context.partitions().get(id).is_none()).collect()
+    all.filter(|id| hosted.contains_key(&id.group) && host.partitions.get(id).is_none()).collect()
 }
 
 /// Holds the partitions that this member leads to their [`Retention`].
-pub(super) async fn trim_retained(context: ClusterContext) {
+pub(crate) async fn trim_retained(sidecar: Arc<LocalSidecar>, host: Arc<ReplicaHost>, router: Router) {
     let mut checked = BTreeMap::new();
     loop {
-        context.ticker().next_multiple(INTERVAL).await;
-        let view = wait_for_memory_quota(&context).await;
+        sidecar.ticker.next_multiple(INTERVAL).await;
+        let view = wait_for_memory_quota(router.cluster_view()).await;
 
         let before = std::mem::take(&mut checked);
-        for (id, partition) in context.partitions().all().into_iter().filter(|(_, it)| it.is_leading()) {
+        for (id, partition) in host.partitions.all().into_iter().filter(|(_, it)| it.is_leading()) {
             let partitions = view.registry.group(&id.group).map_or(1, |group| group.partitions.len());
             let Some(retention) = Retention::under(&view.registry.quota(&id.group), partitions) else { continue };
 
@@ -91,7 +97,7 @@ pub(super) async fn trim_retained(context: ClusterContext) {
             }
 
             let state = (retention, partition.with_machine(|machine| machine.revision()));
-            if before.get(&id) == Some(&state) || trim(&context, &partition, retention).await {
+            if before.get(&id) == Some(&state) || trim(&router, &partition, retention).await {
                 checked.insert(id, state);
             }
         }
@@ -99,12 +105,12 @@ pub(super) async fn trim_retained(context: ClusterContext) {
 }
 
 /// Holds the outcomes that the partitions remember to their share of this member's memory, with or without a quota.
-pub(super) async fn bound_outcomes(context: ClusterContext) {
+pub(crate) async fn bound_outcomes(sidecar: Arc<LocalSidecar>, host: Arc<ReplicaHost>) {
     loop {
-        context.ticker().next_multiple(INTERVAL).await;
-        let partitions = context.partitions().all();
+        sidecar.ticker.next_multiple(INTERVAL).await;
+        let partitions = host.partitions.all();
         let sizes = partitions.iter().map(|(_, partition)| partition.with_machine(Machine::outcomes_bytes));
-        let Some(bytes_max) = context.capacity().memory().outcomes_bytes_max(sizes.collect()) else { continue };
+        let Some(bytes_max) = host.capacity.memory().outcomes_bytes_max(sizes.collect()) else { continue };
 
         for (_, partition) in partitions.iter().filter(|(_, partition)| partition.is_leading()) {
             forget_outcomes(partition, bytes_max).await;
@@ -124,9 +130,9 @@ async fn forget_outcomes(partition: &Partition, bytes_max: u64) {
 }
 
 /// Returns whether nothing is left to trim.
-async fn trim(context: &ClusterContext, partition: &Partition, retention: Retention) -> bool {
+async fn trim(router: &Router, partition: &Partition, retention: Retention) -> bool {
     for _ in 0..TRIMS_MAX {
-        let Ok(as_of) = context.cluster_view().view().map(|view| view.revision) else { break };
+        let Ok(as_of) = router.cluster_view().view().map(|view| view.revision) else { break };
         let due = partition.with_machine(|machine| machine.trim_due(retention.unused_names, retention.result_bytes));
         let Some(trim) = due else { return true };
 
@@ -134,7 +140,7 @@ async fn trim(context: &ClusterContext, partition: &Partition, retention: Retent
         let addresses: Vec<_> = trim.names.iter().map(|name| address(&partition.id().group, name)).collect();
         if !addresses.is_empty() {
             let op = RegistryOp::EvictPrimitives { addresses, as_of };
-            if let Err(rejection) = context.router().write_registry(op, context.attempt_deadline()).await {
+            if let Err(rejection) = router.write_registry(op, router.attempt_deadline()).await {
                 tracing::debug!(partition = %partition.id(), %rejection, "evicting records before a trim failed");
                 break;
             }
@@ -150,13 +156,13 @@ async fn trim(context: &ClusterContext, partition: &Partition, retention: Retent
 }
 
 /// Reports the quotas of the partition groups with a local replica.
-pub(super) fn usage(context: &ClusterContext) -> Vec<v1::QuotaUsage> {
-    hosted_groups(context).values().flat_map(|replicas| usage_of_group(context, &replicas[0])).collect()
+pub(super) fn usage(host: &ReplicaHost, cluster_view: &ClusterView) -> Vec<v1::QuotaUsage> {
+    hosted_groups(host).values().flat_map(|replicas| usage_of_group(cluster_view, &replicas[0])).collect()
 }
 
 /// Reports the quotas of a replica's partition group.
-pub(super) fn usage_of_group(context: &ClusterContext, replica: &Partition) -> Vec<v1::QuotaUsage> {
-    let Ok(view) = context.cluster_view().view() else { return Vec::new() };
+pub(super) fn usage_of_group(cluster_view: &ClusterView, replica: &Partition) -> Vec<v1::QuotaUsage> {
+    let Ok(view) = cluster_view.view() else { return Vec::new() };
     let (registry, group) = (&view.registry, &replica.id().group);
     let quota = registry.quota(group);
     let usage = |resource: &str, used, limit| v1::QuotaUsage {
@@ -173,14 +179,14 @@ pub(super) fn usage_of_group(context: &ClusterContext, replica: &Partition) -> V
     [memory, names, clients].into_iter().flatten().collect()
 }
 
-async fn wait_for_memory_quota(context: &ClusterContext) -> Arc<RegistryView> {
+async fn wait_for_memory_quota(cluster_view: &ClusterView) -> Arc<RegistryView> {
     let has_one = |view: &RegistryView| view.registry.tenancies.values().any(|it| it.quota.memory_bytes.is_some());
-    context.cluster_view().wait_for(has_one).await
+    cluster_view.wait_for(has_one).await
 }
 
-fn hosted_groups(context: &ClusterContext) -> BTreeMap<PartitionGroupName, Vec<Partition>> {
+fn hosted_groups(host: &ReplicaHost) -> BTreeMap<PartitionGroupName, Vec<Partition>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for (id, partition) in context.partitions().all() {
+    for (id, partition) in host.partitions.all() {
         groups.entry(id.group).or_default().push(partition);
     }
     groups

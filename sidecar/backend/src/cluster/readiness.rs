@@ -3,33 +3,36 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::{copies, declared_rules, groups, memory_management, replicas, versions};
+use super::copies::AwaitedCopies;
+use super::declared_rules::Declarations;
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
+use super::{groups, memory_management, replicas, versions};
 use crate::base::limits;
 use crate::base::state::SidecarState;
-use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::ClusterView;
 
-/// Answers the liveness and readiness probes. Cheap to clone.
-#[derive(Clone)]
-pub struct Probes {
-    context: ClusterContext,
-    was_ready: Arc<AtomicBool>,
+/// Answers the liveness and readiness probes.
+pub(crate) struct Probes {
+    pub(crate) sidecar: Arc<LocalSidecar>,
+    pub(crate) host: Arc<ReplicaHost>,
+    pub(crate) network: Arc<PeerNetwork>,
+    pub(crate) cluster_view: ClusterView,
+    pub(crate) declarations: Arc<Declarations>,
+    pub(crate) awaited_copies: Arc<AwaitedCopies>,
+    pub(crate) was_ready: AtomicBool,
     /// When a probe first found the replicas ready, by the monotonic clock.
-    caught_up_ms: Arc<OnceLock<u64>>,
+    pub(crate) caught_up_ms: OnceLock<u64>,
 }
 
 impl Probes {
-    pub(crate) fn new(context: ClusterContext) -> Self {
-        Self { context, was_ready: Arc::default(), caught_up_ms: Arc::default() }
-    }
-
     /// Fails if the log or a replica has failed. Liveness never depends on a quorum.
-    pub fn live(&self) -> Result<(), String> {
-        if let Some(store) = self.context.store()
+    pub(crate) fn live(&self) -> Result<(), String> {
+        if let Some(store) = self.sidecar.store()
             && let Some(failure) = store.log.failure()
         {
             return Err(failure);
         }
-        for (id, partition) in self.context.partitions().all() {
+        for (id, partition) in self.host.partitions.all() {
             if let Some(failure) = partition.failure() {
                 return Err(format!("partition {id}: {failure}"));
             }
@@ -39,8 +42,8 @@ impl Probes {
 
     /// Fails from the start until the local replicas have caught up once and a fleet has reconnected, and again while
     /// draining. Losing a quorum or a leadership changes nothing.
-    pub fn ready(&self) -> Result<(), String> {
-        let state = self.context.0.state.borrow().clone();
+    pub(crate) fn ready(&self) -> Result<(), String> {
+        let state = self.sidecar.state.borrow().clone();
         if state == SidecarState::Draining {
             return Err("draining".to_owned());
         }
@@ -50,38 +53,42 @@ impl Probes {
         if state != SidecarState::Running {
             return Err(format!("{}: {}", state.label(), state.reason()));
         }
-        let view = self.context.cluster_view().view().map_err(|rejection| rejection.message)?;
+        let view = self.cluster_view.view().map_err(|rejection| rejection.message)?;
         view.check_serving().map_err(|rejection| rejection.message)?;
-        if let Some(reason) = groups::awaited_restore(&self.context, &view) {
+        if let Some(reason) = groups::awaited_restore(&self.sidecar, &view) {
             return Err(reason.to_owned());
         }
-        if let Some(reason) = declared_rules::unready_reason(&self.context, &view) {
+        if let Some(reason) = self.declarations.unready_reason(&view) {
             return Err(reason);
         }
-        if let Some(missing) = groups::uncreated(&self.context, &view) {
+        if let Some(missing) = self.declarations.uncreated(&view) {
             return Err(format!("partition group {missing} is not formed yet"));
         }
-        if let Some(reason) = groups::conflict(&self.context).or_else(|| copies::closed_replica(&self.context)) {
+        if let Some(reason) =
+            groups::conflict(&self.sidecar, &self.cluster_view).or_else(|| self.awaited_copies.reason())
+        {
             return Err(reason);
         }
-        if memory_management::awaits_claims(&self.context) {
+        if memory_management::awaits_claims(&self.sidecar, &self.network) {
             return Err("the in-memory management group waits until earlier claims have expired".to_owned());
         }
-        for id in replicas::replicas_of(&self.context) {
-            let Some(partition) = self.context.partitions().get(&id) else {
+        for id in replicas::replicas_of(&self.sidecar, &self.host, &self.cluster_view) {
+            let Some(partition) = self.host.partitions.get(&id) else {
                 return Err(format!("the replica of partition {id} is not open yet"));
             };
             if partition.silent_ms() > limits::STALE_MS {
                 return Err(format!("the replica of partition {id} has not heard from a leader yet"));
             }
-            if !partition.is_in_sync() || partition.machine_version() < versions::expected(&self.context, &view) {
+            if !partition.is_in_sync()
+                || partition.machine_version() < versions::expected(&self.sidecar, &self.host, &self.network, &view)
+            {
                 return Err(format!("the replica of partition {id} has not caught up yet"));
             }
         }
 
-        let now_ms = self.context.env().clock.monotonic_ms();
+        let now_ms = self.sidecar.env.clock.monotonic_ms();
         let waited_ms = now_ms.saturating_sub(*self.caught_up_ms.get_or_init(|| now_ms));
-        let (connected, clients) = (self.context.peers().reverse_link_count(), view.registry.clients.len());
+        let (connected, clients) = (self.network.peers.reverse_link_count(), view.registry.clients.len());
         if awaits_fleet(connected, clients, waited_ms) {
             return Err(format!("only {connected} of {clients} client sidecars have reconnected yet"));
         }

@@ -1,6 +1,7 @@
 //! Changes the voters of a Raft partition to match the registry. The partition's leader does it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::RegistryOp;
@@ -8,26 +9,32 @@ use coterie_core::registry::{ClusterRegistry, MemberRecord, PartitionRecord};
 use coterie_core::{MemberName, NodeId, PartitionId};
 use coterie_replication::{Membership, Partition, Target};
 
+use super::parts::LocalSidecar;
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
+use crate::routing::router::Router;
 
 /// How long one attempt to change a partition's voters may take. A new replica keeps what it has received by then.
 const RECONFIGURATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps a Raft partition's voters equal to its recorded placement while this replica leads.
-pub(super) async fn keep_voters_current(context: ClusterContext, id: PartitionId, partition: Partition) {
+pub(super) async fn keep_voters_current(
+    sidecar: Arc<LocalSidecar>,
+    router: Router,
+    id: PartitionId,
+    partition: Partition,
+) {
     let mut leadership = partition.leadership();
-    let mut registry = context.cluster_view().subscribe();
-    let stop = context.stopping();
+    let mut registry = router.cluster_view().subscribe();
+    let stop = sidecar.stopping();
     let mut failures = FailureStreak::default();
     loop {
         let leads = leadership.borrow_and_update().leading;
         let view = registry.borrow_and_update().clone().filter(|_| leads);
         let result = match view {
-            Some(view) => reconcile_voters(&context, &id, &partition, &view.registry).await,
+            Some(view) => reconcile_voters(&router, &id, &partition, &view.registry).await,
             None => Ok(()),
         };
-        if let Some(cause) = failures.observe(&result, context.env().clock.monotonic_ms()) {
+        if let Some(cause) = failures.observe(&result, sidecar.env.clock.monotonic_ms()) {
             tracing::warn!(partition = %id, cause, "reconfiguration is stuck, retrying");
         }
         let again = if result.is_ok() { Duration::MAX } else { Duration::from_millis(limits::BACKOFF_MS_MAX) };
@@ -61,7 +68,7 @@ impl FailureStreak {
 
 /// Changes the voters if needed and reports the result to the registry. After an error the caller must retry.
 async fn reconcile_voters(
-    context: &ClusterContext,
+    router: &Router,
     id: &PartitionId,
     partition: &Partition,
     known: &ClusterRegistry,
@@ -74,7 +81,7 @@ async fn reconcile_voters(
         return Ok(());
     }
     // The cluster view may predate a move, and acting on it would undo the move.
-    let registry = &super::registry::read_linearizable(context).await.map_err(|rejection| {
+    let registry = &super::registry::read_linearizable(router).await.map_err(|rejection| {
         tracing::debug!(partition = %id, %rejection, "registry read failed, retrying");
         format!("read the registry: {rejection}")
     })?;
@@ -83,7 +90,7 @@ async fn reconcile_voters(
     // After a recovery or a cancelled move the record is unconfirmed, and the leader reports the actual voters.
     let mut record = record_in(registry);
     let is_unconfirmed = record.take_if(|record| record.is_unconfirmed).is_some();
-    let can_cancel = context.cluster_view().view().is_ok_and(|view| view.is_serving());
+    let can_cancel = router.cluster_view().view().is_ok_and(|view| view.is_serving());
     let membership = partition.membership();
     let change = if is_unconfirmed && can_cancel {
         // The report waits for no new data directory. The registry assigns those afterwards.
@@ -112,7 +119,7 @@ async fn reconcile_voters(
         return Err(format!("the voters are not yet {names}; one of them may not have registered its data directory"));
     }
     let op = RegistryOp::ConfirmVoters { partition: id.clone(), replicas };
-    let reported = context.router().write_registry(op, context.attempt_deadline()).await;
+    let reported = router.write_registry(op, router.attempt_deadline()).await;
     reported.map(drop).map_err(|rejection| format!("report the voters to the registry: {rejection}"))
 }
 

@@ -22,10 +22,12 @@ use coterie_core::{ErrorCode, MemberName, NodeId, PartitionGroupName, PartitionI
 use coterie_proto::peer;
 use coterie_replication::{Membership, Partition};
 
+use super::parts::{LocalSidecar, PeerNetwork};
 use super::registry::{propose_as_leader, read_linearizable, view_as_leader};
 use super::voters;
 use crate::base::state::SidecarState;
-use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::ClusterView;
+use crate::routing::router::Router;
 
 /// The empty data directories that send hellos to the management group's leader.
 #[derive(Default)]
@@ -40,11 +42,17 @@ struct EmptyDirectory {
 impl EmptyDirectories {
     /// Records a directory that has waited for two session timeouts in place of the lost one. While a process runs on
     /// the former directory, the peer monitor does not report the empty one.
-    pub(super) async fn replace_lost_directories(&mut self, context: &ClusterContext, management: &Partition) {
-        let Some((term, view)) = view_as_leader(context, management) else { return };
+    pub(super) async fn replace_lost_directories(
+        &mut self,
+        sidecar: &LocalSidecar,
+        network: &PeerNetwork,
+        cluster_view: &ClusterView,
+        management: &Partition,
+    ) {
+        let Some((term, view)) = view_as_leader(cluster_view, management) else { return };
         let (registry, membership, now_ms) =
-            (&view.registry, management.membership(), context.env().clock.monotonic_ms());
-        let hellos = context.peer_monitor().empty_directories();
+            (&view.registry, management.membership(), sidecar.env.clock.monotonic_ms());
+        let hellos = network.peer_monitor.empty_directories();
         self.0.retain(|node, _| hellos.iter().any(|hello| hello.node_id == node.0));
         for hello in hellos {
             let name = MemberName(hello.member.clone());
@@ -57,7 +65,7 @@ impl EmptyDirectories {
             }
             let first = EmptyDirectory { since_ms: now_ms, is_logged: false };
             let newcomer = self.0.entry(NodeId(hello.node_id)).or_insert(first);
-            if now_ms < newcomer.since_ms + 2 * context.config().session_timeout_ms {
+            if now_ms < newcomer.since_ms + 2 * sidecar.config.session_timeout_ms {
                 continue;
             }
             match blocking_group(&name, &membership, registry) {
@@ -120,9 +128,9 @@ fn provisional_record(from: &peer::Identity) -> MemberRecord {
 }
 
 /// Reports that this empty data directory waits to replace a lost one.
-pub(super) fn report_awaiting_replacement(context: &ClusterContext) {
-    let name = context.name();
-    context.set_state(SidecarState::WaitingForManagementGroup {
+pub(super) fn report_awaiting_replacement(sidecar: &LocalSidecar) {
+    let name = sidecar.name();
+    sidecar.set_state(SidecarState::WaitingForManagementGroup {
         reason: format!(
             "{name}'s data directory is empty, and the cluster is formed. It replaces the lost one once no process runs on \
              that one, the management group has a leader, and no other member's data directory is being replaced. If the \
@@ -132,35 +140,37 @@ pub(super) fn report_awaiting_replacement(context: &ClusterContext) {
 }
 
 /// Returns whether this data directory is empty or has replaced a lost one, so that it needs the registry from a peer.
-pub(super) fn is_newcomer(context: &ClusterContext) -> bool {
-    context.peer_monitor().is_empty_directory() || is_newer_data_dir(context.identity().start_counter, 0)
+pub(super) fn is_newcomer(sidecar: &LocalSidecar, network: &PeerNetwork) -> bool {
+    network.peer_monitor.is_empty_directory() || is_newer_data_dir(sidecar.identity().start_counter, 0)
 }
 
 /// Returns whether this data directory may proceed. An empty one asks the management group's leader, because followers
 /// may lag, and updates its identity if it has replaced a lost one. `cluster_id` is the cluster that it then belongs
 /// to; an in-memory cluster passes none.
 pub(super) async fn confirm_or_adopt_identity(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
+    network: &PeerNetwork,
+    router: &Router,
     cluster_id: Option<u128>,
 ) -> Result<bool, String> {
-    let Some(store) = context.store().filter(|_| context.peer_monitor().is_empty_directory()) else { return Ok(true) };
-    let registry = read_linearizable(context).await.map_err(|rejection| rejection.message)?;
-    let own = context.identity();
-    let (name, management) = (context.name(), registry.partition(&PartitionId::system()));
+    let Some(store) = sidecar.store().filter(|_| network.peer_monitor.is_empty_directory()) else { return Ok(true) };
+    let registry = read_linearizable(router).await.map_err(|rejection| rejection.message)?;
+    let own = sidecar.identity();
+    let (name, management) = (sidecar.name(), registry.partition(&PartitionId::system()));
     let record = registry.members.get(name);
     let Some(record) = record.filter(|record| record.kind == MemberKind::Persistent) else {
         // A voter that never registered must be replaced too.
         let is_listed =
-            || management.map_or_else(|| voters::is_voter(context), |(_, partition)| partition.is_placed_on(name));
+            || management.map_or_else(|| voters::is_voter(sidecar), |(_, partition)| partition.is_placed_on(name));
         return Ok(!is_listed());
     };
     if record.lost_data_dirs.contains(&NodeId(own.node_id)) {
         let message = format!("{}'s data directory was declared lost and has been replaced; empty it", own.member);
-        context.peer_monitor().refuse_self(Rejection::new(ErrorCode::DirectoryReplaced, message));
+        network.peer_monitor.refuse_self(Rejection::new(ErrorCode::DirectoryReplaced, message));
         return Ok(false);
     }
     if record.node.0 != own.node_id {
-        report_awaiting_replacement(context);
+        report_awaiting_replacement(sidecar);
         return Ok(false);
     }
     if record.has_registered() || !is_newer_data_dir(record.start_counter, own.start_counter) {
@@ -168,7 +178,7 @@ pub(super) async fn confirm_or_adopt_identity(
             "{}'s data directory holds no data, but the cluster has seen it with data: it was rolled back; empty it",
             own.member
         );
-        context.peer_monitor().refuse_self(Rejection::new(ErrorCode::DirectoryRolledBack, message));
+        network.peer_monitor.refuse_self(Rejection::new(ErrorCode::DirectoryRolledBack, message));
         return Ok(false);
     }
     let formation = cluster_id.and_then(|cluster_id| voters::formation(&registry, cluster_id, &record.name));
@@ -179,7 +189,7 @@ pub(super) async fn confirm_or_adopt_identity(
     });
     updated.map_err(|error| error.to_string())?;
     tracing::info!("data directory accepted in place of a lost one");
-    context.peer_monitor().notify_changed();
-    context.peer_monitor().send_hellos_now();
+    network.peer_monitor.notify_changed();
+    network.peer_monitor.send_hellos_now();
     Ok(true)
 }

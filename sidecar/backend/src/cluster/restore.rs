@@ -9,19 +9,24 @@ use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run, p
 use coterie_proto::admin::{BeginRestoreRequest, BeginRestoreResponse, PlannedPartition, PlannedReplica};
 use coterie_replication::{Target, seed_replica, storage_key};
 
-use super::context::ClusterContext;
-use super::{declared_rules, groups, voters};
-use crate::base::deadline::Deadline;
+use super::declared_rules::Declarations;
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
+use super::staging::Staging;
+use super::{groups, voters};
 use crate::base::limits;
 use crate::base::rejections::{invalid, unexpected_reply};
+use crate::routing::router::Router;
 
 /// Places the partition groups that a backup's management group lists. Unless it is a dry run, it also begins the restore.
 pub(crate) async fn begin(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
+    network: &PeerNetwork,
+    router: &Router,
+    declarations: &Declarations,
     backup: &Machine,
     request: BeginRestoreRequest,
 ) -> Result<BeginRestoreResponse, Rejection> {
-    let view = context.cluster_view().view()?;
+    let view = router.cluster_view().view()?;
     version::require("a restore", backup.version().max(version::DATED_GENERATIONS), view.machine_version)?;
     let timeline = Timeline(request.timeline);
     let timeline_min = Timeline::of(backup.revision()).max(Timeline::of(view.revision)).next();
@@ -30,48 +35,47 @@ pub(crate) async fn begin(
         return Err(Rejection::new(ErrorCode::InvalidArgument, message));
     };
     validate::known_generation(known)?;
-    let floor = backup.generation_of_successor(known, context.env().majority_wall_ms());
+    let floor = backup.generation_of_successor(known, sidecar.env.majority_wall_ms());
 
     let users = backup.registry().users_to_restore(backup.version());
     let backup = backup.registry();
-    if voters::management_protocol(context) != Protocol::Raft {
+    if voters::management_protocol(sidecar, router.cluster_view()) != Protocol::Raft {
         let message = "a restore needs a management group on disks: put the profile `consensus` before `data-grid`";
         return Err(Rejection::new(ErrorCode::InvalidArgument, message));
     }
-    let registry = super::registry::read_linearizable(context).await?;
-    check_unused(context, &registry).await?;
-    declared_rules::record_file(context).await;
-    if let Some(reason) = backup.partition_groups.keys().find_map(|name| declared_rules::pending(context, &view, name))
-    {
+    let registry = super::registry::read_linearizable(router).await?;
+    check_unused(router, &registry).await?;
+    declarations.record_file().await;
+    if let Some(reason) = backup.partition_groups.keys().find_map(|name| declarations.pending(&view, name)) {
         return Err(Rejection::new(ErrorCode::Overloaded, reason));
     }
-    let groups = backup.partition_groups.values().map(|group| place(context, &registry, group.clone()));
+    let groups = backup.partition_groups.values().map(|group| place(sidecar, &registry, group.clone()));
     let groups = groups.collect::<Result<Vec<_>, _>>()?;
     let partitions: Vec<_> = groups.iter().flat_map(|group| planned_partitions(&registry, group)).collect();
     let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
     let runs = replicas.map(|replica| (MemberName(replica.member.clone()), Run(replica.run))).collect();
     let mut plan = RestorePlan { generation: 0, groups, runs, default_group: backup.default_group.clone() };
-    if let Some(member) = plan.runs.keys().find(|member| !context.is_up(member)) {
+    if let Some(member) = plan.runs.keys().find(|member| !network.is_up(member)) {
         return Err(Rejection::new(ErrorCode::NoQuorum, format!("member `{member}` is unreachable; start it first")));
     }
     let moved = moved_warning(&view.registry.moved_by_restore(backup, &users));
-    let warnings = default_group_warning(context, backup).into_iter().chain(moved).collect();
+    let warnings = default_group_warning(sidecar, backup).into_iter().chain(moved).collect();
     let response = BeginRestoreResponse { timeline_min: timeline_min.0, partitions, warnings, ..Default::default() };
     if request.dry_run {
         return Ok(response);
     }
 
     validate::timeline(timeline, timeline_min)?;
-    let Reply::Count(generation) = propose(context, RestoreOp::BeginDated(floor)).await? else {
+    let Reply::Count(generation) = propose(router, RestoreOp::BeginDated(floor)).await? else {
         return Err(unexpected_reply("beginning a restore"));
     };
     tracing::info!(%timeline, generation, "restore began");
     // Holders in the cluster that this one replaces may not have noticed its end. A later wait would prolong the entries.
-    context.peer_monitor().outwait_promises().await;
+    network.peer_monitor.outwait_promises().await;
 
     let primitives: Vec<_> = backup.primitives.iter().map(|(address, record)| (address.clone(), *record)).collect();
     for batch in primitives.chunks(limits::RESTORED_PRIMITIVES_PER_COMMAND) {
-        propose(context, RestoreOp::AddPrimitives { generation, primitives: batch.to_vec() }).await?;
+        propose(router, RestoreOp::AddPrimitives { generation, primitives: batch.to_vec() }).await?;
     }
     plan.generation = generation;
     let tenants =
@@ -81,14 +85,14 @@ pub(crate) async fn begin(
 }
 
 /// Warns if requests that name no partition group would not find the backup's data.
-fn default_group_warning(context: &ClusterContext, backup: &ClusterRegistry) -> Option<String> {
+fn default_group_warning(sidecar: &LocalSidecar, backup: &ClusterRegistry) -> Option<String> {
     let (file, former) =
-        (super::default_group::from_config(context.config()), routing::resolve(backup, None, None).ok()?);
+        (super::default_group::from_config(&sidecar.config), routing::resolve(backup, None, None).ok()?);
     let used = routing::default_group(backup, file.as_ref()).filter(|used| **used != former)?;
     Some(format!(
         "the backup's default partition group is `{former}`, but the file of {} makes it `{used}`, so applications will not find \
          their data: set `default-partition-group: {former}` in every file, or name that group in each request",
-        context.name()
+        sidecar.name()
     ))
 }
 
@@ -101,9 +105,9 @@ fn moved_warning(namespaces: &[&str]) -> Option<String> {
     })
 }
 
-async fn check_unused(context: &ClusterContext, registry: &ClusterRegistry) -> Result<(), Rejection> {
+async fn check_unused(router: &Router, registry: &ClusterRegistry) -> Result<(), Rejection> {
     for name in registry.partition_groups.keys() {
-        if super::default_group::is_in_use(context, name, Deadline::for_request(context.env())).await? {
+        if super::default_group::is_in_use(router, name, router.request_deadline()).await? {
             let message =
                 format!("the partition group `{name}` holds groups, maps or locks; restore into a new cluster");
             return Err(Rejection::new(ErrorCode::NotEmpty, message));
@@ -114,14 +118,14 @@ async fn check_unused(context: &ClusterContext, registry: &ClusterRegistry) -> R
 
 /// Places a partition group. If this member's file declares it, the file says how many replicas go where.
 fn place(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
     registry: &ClusterRegistry,
     mut group: PartitionGroupRecord,
 ) -> Result<PartitionGroupRecord, Rejection> {
     let name = group.name.clone();
     let failed = |code, cause: &str| Rejection::new(code, format!("the backup's partition group `{name}`: {cause}"));
-    let declared = context.config().partition_groups.get(&name);
-    let awaited = context.listed_voters().iter().chain(declared.iter().flat_map(|declared| &declared.members));
+    let declared = sidecar.config.partition_groups.get(&name);
+    let awaited = sidecar.listed_voters().iter().chain(declared.iter().flat_map(|declared| &declared.members));
     if let Some(member) = awaited.into_iter().find(|member| !registry.members.contains_key(*member)) {
         return Err(failed(ErrorCode::NoQuorum, &format!("member `{member}` has not joined yet; start it first")));
     }
@@ -151,17 +155,19 @@ fn planned_partitions(registry: &ClusterRegistry, group: &PartitionGroupRecord) 
 
 /// Checks that a replica is planned for this process, and fits into its memory beside the earlier ones.
 pub(crate) fn reserve(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
+    host: &ReplicaHost,
+    staging: &Staging,
     planned: &PlannedPartition,
     generation: u64,
     memory_bytes: u64,
 ) -> Result<(), Rejection> {
-    if !planned.replicas.iter().any(|replica| replica.run == context.run()) {
-        let message = format!("member `{}` has restarted during the restore; restore again", context.name());
+    if !planned.replicas.iter().any(|replica| replica.run == sidecar.run) {
+        let message = format!("member `{}` has restarted during the restore; restore again", sidecar.name());
         return Err(Rejection::new(ErrorCode::ExistsDifferently, message));
     }
-    let staged_bytes = context.staged_replicas().reserve(generation, memory_bytes)?;
-    let memory = context.capacity().memory();
+    let staged_bytes = staging.lock().reserve(generation, memory_bytes)?;
+    let memory = host.capacity.memory();
     if memory.can_restore(staged_bytes) {
         return Ok(());
     }
@@ -173,21 +179,22 @@ pub(crate) fn reserve(
 
 /// Keeps the first state of a replica until the restore finishes.
 pub(crate) async fn stage(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
+    staging: &Staging,
     planned: PlannedPartition,
     generation: u64,
     machine: Machine,
 ) -> Result<(), Rejection> {
     let id = PartitionId { group: planned.partition_group.as_str().into(), index: planned.partition };
     if planned.in_memory {
-        let machine = machine.with_supported_version(context.versions().machine);
-        return context.staged_replicas().insert(id, generation, machine);
+        let machine = machine.with_supported_version(sidecar.versions.machine);
+        return staging.lock().insert(id, generation, machine);
     }
     let store =
-        context.store().ok_or_else(|| Rejection::new(ErrorCode::InvalidArgument, "this sidecar has no volume"))?;
+        sidecar.store().ok_or_else(|| Rejection::new(ErrorCode::InvalidArgument, "this sidecar has no volume"))?;
     let voter = |replica: PlannedReplica| Target { node: NodeId(replica.node_id), member: MemberName(replica.member) };
     let (key, voters) = (storage_key(&id, generation), planned.replicas.into_iter().map(voter).collect());
-    let seeded = seed_replica(context.env(), &store.log, store.snapshots.clone(), &key, voters, machine).await;
+    let seeded = seed_replica(&sidecar.env, &store.log, store.snapshots.clone(), &key, voters, machine).await;
     seeded.map_err(|error| match error.kind() {
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
             Rejection::new(ErrorCode::StorageFull, "the replica does not fit the volume; enlarge it")
@@ -197,16 +204,16 @@ pub(crate) async fn stage(
 }
 
 /// Puts the restored partitions into service, together with their rules. `plan` is from [`begin`].
-pub(crate) async fn finish(context: &ClusterContext, plan: &[u8]) -> Result<(), Rejection> {
+pub(crate) async fn finish(router: &Router, plan: &[u8]) -> Result<(), Rejection> {
     let (timeline, plan, tenants): (_, RestorePlan, _) =
         command::decode("plan", plan).map_err(|error| invalid("plan", error))?;
     let generation = plan.generation;
 
-    propose(context, RestoreOp::FinishDated(timeline, plan, tenants)).await?;
+    propose(router, RestoreOp::FinishDated(timeline, plan, tenants)).await?;
     tracing::info!(generation, "restore finished");
     Ok(())
 }
 
-async fn propose(context: &ClusterContext, op: RestoreOp) -> Result<Reply, Rejection> {
-    Ok(context.router().write_registry(RegistryOp::Restore(op), Deadline::for_request(context.env())).await?.1)
+async fn propose(router: &Router, op: RestoreOp) -> Result<Reply, Rejection> {
+    Ok(router.write_registry(RegistryOp::Restore(op), router.request_deadline()).await?.1)
 }

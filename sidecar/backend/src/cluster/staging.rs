@@ -1,13 +1,24 @@
 //! The replicas that this process has received for a restore, until the registry assigns them to it.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
 
 use coterie_core::machine::Machine;
 use coterie_core::{ErrorCode, PartitionId, Rejection};
 
+/// Passes restored replicas from the backup service to the duty that opens them.
+#[derive(Default)]
+pub(crate) struct Staging(Mutex<StagedReplicas>);
+
+impl Staging {
+    pub(super) fn lock(&self) -> MutexGuard<'_, StagedReplicas> {
+        self.0.lock().expect("no panic while the lock is held")
+    }
+}
+
 /// The replicas of the latest attempt to restore a backup. Those of Raft are on the volume.
 #[derive(Default)]
-pub(crate) struct StagedReplicas {
+pub(super) struct StagedReplicas {
     generation: Option<u64>,
     memory_bytes: u64,
     in_memory: BTreeMap<PartitionId, Machine>,

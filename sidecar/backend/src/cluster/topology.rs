@@ -19,11 +19,12 @@ use futures_util::Stream;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 
+use super::diagnosis::Diagnosis;
 use super::directory;
-use super::tenancy::{self, Viewer};
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
+use super::tenancy::{RulesLease, Viewer};
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
-use crate::routing::cluster_view::RegistryView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
 
 /// The current topology and its subscribers. Cheap to clone.
 #[derive(Clone, Default)]
@@ -49,32 +50,6 @@ struct Topology {
 }
 
 impl TopologyPublisher {
-    /// Follows this member's cluster view, and sends its changes.
-    pub(crate) async fn run(self, context: ClusterContext) {
-        let news = Notify::new();
-        tokio::join!(self.follow(&context, &news), self.broadcast(&news));
-    }
-
-    async fn follow(&self, context: &ClusterContext, news: &Notify) {
-        let (mut views, mut leaders) =
-            (context.cluster_view().subscribe(), context.cluster_view().subscribe_to_leaders());
-        let mut spread_ms = 0;
-        loop {
-            if let Ok(view) = context.cluster_view().view() {
-                spread_ms = next_spread_ms(spread_ms, view.registry.clients.len());
-                if self.publish(Topology::new(context, &view, spread_ms), view) {
-                    news.notify_one();
-                }
-            }
-            tokio::select! {
-                biased;
-                _ = views.changed() => {}
-                _ = leaders.changed() => {}
-                () = context.ticker().next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
-            }
-        }
-    }
-
     /// Wakes all subscribers after each change, a batch at a time. The changes of a failover thus share their messages,
     /// and the fleet does not react at one moment.
     async fn broadcast(&self, news: &Notify) {
@@ -105,11 +80,11 @@ impl TopologyPublisher {
     /// Returns the topologies for a client sidecar. A slow reader skips to the newest.
     pub(crate) fn subscribe(
         &self,
-        context: &ClusterContext,
+        rules_lease: &RulesLease,
         viewer: Viewer,
         request: peer::SubscribeRequest,
     ) -> Result<impl Stream<Item = peer::Topology> + use<>, Status> {
-        let checked = tenancy::view_for(context, &viewer)?;
+        let checked = rules_lease.view_for(&viewer)?;
         let mut state = self.lock();
         let current = state.current.as_ref().filter(|(view, _)| {
             view.registry.tenancies == checked.registry.tenancies
@@ -163,21 +138,55 @@ impl TopologyPublisher {
     }
 }
 
-impl Topology {
-    fn new(context: &ClusterContext, view: &RegistryView, spread_ms: u64) -> Self {
-        let is_reachable = |member: &&MemberName| context.is_up(member) && !context.peers().has_failed(member);
+/// What a member's topology is made from.
+pub(crate) struct TopologySource {
+    pub(crate) sidecar: Arc<LocalSidecar>,
+    pub(crate) host: Arc<ReplicaHost>,
+    pub(crate) network: Arc<PeerNetwork>,
+    pub(crate) cluster_view: ClusterView,
+    pub(crate) diagnosis: Arc<Diagnosis>,
+}
+
+impl TopologySource {
+    /// Follows this member's cluster view, and sends its changes.
+    pub(crate) async fn run(self, publisher: TopologyPublisher) {
+        let news = Notify::new();
+        tokio::join!(self.follow(&publisher, &news), publisher.broadcast(&news));
+    }
+
+    async fn follow(&self, publisher: &TopologyPublisher, news: &Notify) {
+        let (mut views, mut leaders) = (self.cluster_view.subscribe(), self.cluster_view.subscribe_to_leaders());
+        let mut spread_ms = 0;
+        loop {
+            if let Ok(view) = self.cluster_view.view() {
+                spread_ms = next_spread_ms(spread_ms, view.registry.clients.len());
+                if publisher.publish(self.topology(&view, spread_ms), view) {
+                    news.notify_one();
+                }
+            }
+            tokio::select! {
+                biased;
+                _ = views.changed() => {}
+                _ = leaders.changed() => {}
+                () = self.sidecar.ticker.next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
+            }
+        }
+    }
+
+    fn topology(&self, view: &RegistryView, spread_ms: u64) -> Topology {
+        let is_reachable = |member: &&MemberName| self.network.is_up(member) && !self.network.peers.has_failed(member);
         let reachable = view.registry.members.keys().filter(is_reachable);
-        let is_stale = match context.management_replica() {
+        let is_stale = match self.host.management_replica() {
             Some(replica) => replica.stale_ms() > limits::STALE_MS,
-            None => context.cluster_view().leader(&PartitionId::system()).is_none_or(|it| !context.is_up(&it.member)),
+            None => self.cluster_view.leader(&PartitionId::system()).is_none_or(|it| !self.network.is_up(&it.member)),
         };
-        Self {
+        Topology {
             registry: directory::for_clients(&view.registry),
-            view: peer::RegistryResponse { revision: 0, ..directory::without_registry(context, view) },
+            view: peer::RegistryResponse { revision: 0, ..directory::without_registry(&self.cluster_view, view) },
             timeline: Timeline::of(view.revision),
             reachable: reachable.map(|member| member.0.clone()).collect(),
-            is_stale: is_stale || context.is_refused(),
-            diagnosis: context.diagnosis().clone(),
+            is_stale: is_stale || self.sidecar.is_refused(),
+            diagnosis: self.diagnosis.findings().clone(),
             spread_ms,
         }
     }

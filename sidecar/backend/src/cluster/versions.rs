@@ -8,6 +8,7 @@
 //! A member whose binary lacks the active version is refused when it registers and when it sends a hello. It also
 //! refuses itself when it reads state of a newer version.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{self, Command, Envelope};
@@ -16,20 +17,23 @@ use coterie_core::{ErrorCode, MemberName, Rejection, version};
 use coterie_mutants::{Mutant, is_on};
 use coterie_replication::Partition;
 
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
-use crate::routing::cluster_view::RegistryView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
 
 /// Raises a partition's machine version whenever this replica leads and the cluster allows a newer one. Returns when
 /// the replica closes.
-pub(crate) async fn follow(context: ClusterContext, partition: Partition) {
-    let (mut leadership, mut views, stop) =
-        (partition.leadership(), context.cluster_view().subscribe(), context.stopping());
+pub(crate) async fn follow(
+    sidecar: Arc<LocalSidecar>,
+    network: Arc<PeerNetwork>,
+    cluster_view: ClusterView,
+    partition: Partition,
+) {
+    let (mut leadership, mut views, stop) = (partition.leadership(), cluster_view.subscribe(), sidecar.stopping());
     loop {
-        let may_rise =
-            leadership.borrow_and_update().leading && partition.machine_version() < context.versions().machine;
+        let may_rise = leadership.borrow_and_update().leading && partition.machine_version() < sidecar.versions.machine;
         if may_rise {
-            raise(&context, &partition).await;
+            raise(&sidecar, &network, &cluster_view, &partition).await;
         }
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
@@ -40,10 +44,10 @@ pub(crate) async fn follow(context: ClusterContext, partition: Partition) {
     }
 }
 
-async fn raise(context: &ClusterContext, partition: &Partition) {
-    let Ok(view) = context.cluster_view().view() else { return };
+async fn raise(sidecar: &LocalSidecar, network: &PeerNetwork, cluster_view: &ClusterView, partition: &Partition) {
+    let Ok(view) = cluster_view.view() else { return };
     let id = partition.id();
-    let to = if id.group.is_system() { cluster_wide(context, &view, partition) } else { view.machine_version };
+    let to = if id.group.is_system() { cluster_wide(sidecar, network, &view, partition) } else { view.machine_version };
     if to <= partition.machine_version() {
         return;
     }
@@ -59,27 +63,27 @@ async fn raise(context: &ClusterContext, partition: &Partition) {
 
 /// Returns the version that partitions have or are about to get. A member is ready only once its replicas have it, so
 /// the first requests to a new cluster meet the current rules.
-pub(crate) fn expected(context: &ClusterContext, view: &RegistryView) -> u32 {
+pub(crate) fn expected(sidecar: &LocalSidecar, host: &ReplicaHost, network: &PeerNetwork, view: &RegistryView) -> u32 {
     // Without a newer version to get, a probe need not visit every client sidecar.
-    let management = context.management_replica().filter(|_| view.machine_version < context.versions().machine);
-    management.map_or(0, |management| cluster_wide(context, view, &management)).max(view.machine_version)
+    let management = host.management_replica().filter(|_| view.machine_version < sidecar.versions.machine);
+    management.map_or(0, |management| cluster_wide(sidecar, network, view, &management)).max(view.machine_version)
 }
 
 /// Returns whether this member and all registered sidecars support a version.
-pub(super) fn may_reach(context: &ClusterContext, view: &RegistryView, version: u32) -> bool {
-    let supported = lowest_registered(&view.registry, |name| context.is_up(name));
-    context.versions().machine >= version && supported.is_none_or(|supported| supported >= version)
+pub(super) fn may_reach(sidecar: &LocalSidecar, network: &PeerNetwork, view: &RegistryView, version: u32) -> bool {
+    let supported = lowest_registered(&view.registry, |name| network.is_up(name));
+    sidecar.versions.machine >= version && supported.is_none_or(|supported| supported >= version)
 }
 
 /// Returns the newest version that the whole cluster may activate.
-fn cluster_wide(context: &ClusterContext, view: &RegistryView, management: &Partition) -> u32 {
-    let known = context.versions().machine;
+fn cluster_wide(sidecar: &LocalSidecar, network: &PeerNetwork, view: &RegistryView, management: &Partition) -> u32 {
+    let known = sidecar.versions.machine;
     if is_on(Mutant::RaiseEarly) {
         return known;
     }
     let membership = management.membership();
     let voters: Vec<&MemberName> = membership.replicas.values().map(|replica| &replica.member).collect();
-    supported_by_all(&view.registry, &voters, |name| context.is_up(name)).min(known)
+    supported_by_all(&view.registry, &voters, |name| network.is_up(name)).min(known)
 }
 
 /// Returns the newest version that all relevant members support, or 0 until all `voters` are registered. Persistent
@@ -99,17 +103,17 @@ fn lowest_registered(registry: &ClusterRegistry, is_up: impl Fn(&MemberName) -> 
 }
 
 /// Fails if the cluster's active machine version is newer than this binary supports.
-pub(crate) fn check(context: &ClusterContext, machine_version: u32) -> Result<(), Rejection> {
-    let known = context.versions().machine;
+pub(crate) fn check(sidecar: &LocalSidecar, machine_version: u32) -> Result<(), Rejection> {
+    let known = sidecar.versions.machine;
     if machine_version <= known {
         return Ok(());
     }
-    Err(version::member_too_old(context.name().as_str(), known, machine_version))
+    Err(version::member_too_old(sidecar.name().as_str(), known, machine_version))
 }
 
 /// Fails if a local replica holds state that this binary cannot read.
-pub(crate) fn check_replicas(context: &ClusterContext) -> Result<(), Rejection> {
-    let unreadable = context.partitions().all().iter().find_map(|(_, partition)| partition.unreadable_reason());
+pub(crate) fn check_replicas(host: &ReplicaHost) -> Result<(), Rejection> {
+    let unreadable = host.partitions.all().iter().find_map(|(_, partition)| partition.unreadable_reason());
     unreadable.map_or(Ok(()), |why| Err(Rejection::new(ErrorCode::NotInThisVersion, why)))
 }
 

@@ -18,33 +18,35 @@ use coterie_env::thread::run_on_thread;
 use coterie_replication::Target;
 use coterie_store::data_dir::{Formation, Identity, Voter};
 
+use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use crate::base::identity::IdentityStore as _;
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::ClusterView;
+use crate::routing::router::Router;
 use crate::storage::Storage;
 
 /// Returns whether this member is a voter of the management group: as its data directory records, or as configured if
 /// no cluster exists yet.
-pub(super) fn is_voter(context: &ClusterContext) -> bool {
-    let Some(store) = context.store() else { return false };
-    let (name, identity) = (context.name(), context.identity());
+pub(crate) fn is_voter(sidecar: &LocalSidecar) -> bool {
+    let Some(store) = sidecar.store() else { return false };
+    let (name, identity) = (sidecar.name(), sidecar.identity());
     match recorded(&identity, store.has_log()) {
         Some(formation) => formation.voters.iter().any(|voter| voter.member == name.0),
         // A formation that was only proposed may never have taken effect.
-        None => (identity.cluster_id.is_none() || identity.formation.is_some()) && context.founders().contains(name),
+        None => (identity.cluster_id.is_none() || identity.formation.is_some()) && sidecar.founders().contains(name),
     }
 }
 
 /// Returns whether this member is a voter of an in-memory management group.
-pub(crate) fn is_in_memory(context: &ClusterContext) -> bool {
-    is_voter(context) && management_protocol(context) == Protocol::PrimaryBackup
+pub(crate) fn is_in_memory(sidecar: &LocalSidecar, cluster_view: &ClusterView) -> bool {
+    is_voter(sidecar) && management_protocol(sidecar, cluster_view) == Protocol::PrimaryBackup
 }
 
 /// Returns the management group's protocol: from the cluster view, or else from the configuration.
-pub(super) fn management_protocol(context: &ClusterContext) -> Protocol {
-    match context.cluster_view().view().is_ok_and(|view| view.leader_epoch.is_some()) {
+pub(super) fn management_protocol(sidecar: &LocalSidecar, cluster_view: &ClusterView) -> Protocol {
+    match cluster_view.view().is_ok_and(|view| view.leader_epoch.is_some()) {
         true => Protocol::PrimaryBackup,
-        false => context.config().management.as_ref().map_or(Protocol::Raft, |group| group.protocol),
+        false => sidecar.config.management.as_ref().map_or(Protocol::Raft, |group| group.protocol),
     }
 }
 
@@ -55,60 +57,70 @@ pub(super) fn recorded(own: &Identity, has_log: bool) -> Option<&Formation> {
 
 /// Returns the recorded voters, or the founders before a cluster exists. Also sets their addresses, which the
 /// configuration may lack.
-pub(super) fn known_voters(context: &ClusterContext, own: &Identity, has_log: bool) -> Vec<MemberName> {
-    let Some(formation) = recorded(own, has_log) else { return context.founders() };
+pub(super) fn known_voters(
+    sidecar: &LocalSidecar,
+    network: &PeerNetwork,
+    own: &Identity,
+    has_log: bool,
+) -> Vec<MemberName> {
+    let Some(formation) = recorded(own, has_log) else { return sidecar.founders() };
     for voter in formation.voters.iter().filter(|voter| voter.member != own.member) {
         let member = MemberName(voter.member.clone());
         // A copy has the addresses of its original's cluster, which may still run.
-        if voter.address.is_empty() || context.0.identity_store.copy().is_some() {
-            context.dial_as_configured(&member);
-        } else if context.peers().client(&member).is_err() {
-            context.peers().set_address(&member, &voter.address);
+        if voter.address.is_empty() || sidecar.identity_store.copy().is_some() {
+            network.dial_as_configured(&member);
+        } else if network.peers.client(&member).is_err() {
+            network.peers.set_address(&member, &voter.address);
         }
     }
     formation.voters.iter().map(|voter| MemberName(voter.member.clone())).collect()
 }
 
 /// Returns the recorded voters, each on the latest data directory that this member knows of.
-pub(super) fn recorded_directories(context: &ClusterContext, store: &Storage) -> Vec<Target> {
+pub(super) fn recorded_directories(sidecar: &LocalSidecar, network: &PeerNetwork, store: &Storage) -> Vec<Target> {
     let identity = store.data_dir.identity();
     let formed = identity.formation.iter().flat_map(|formation| &formation.voters);
     let mut known: BTreeMap<&str, u64> = formed.map(|voter| (voter.member.as_str(), voter.node_id)).collect();
     known.extend(identity.peers.iter().map(|(member, peer)| (member.as_str(), peer.node_id)));
     known.insert(&identity.member, identity.node_id);
     let voter = |member: MemberName| Some(Target { node: NodeId(*known.get(member.as_str())?), member });
-    known_voters(context, &identity, true).into_iter().filter_map(voter).collect()
+    known_voters(sidecar, network, &identity, true).into_iter().filter_map(voter).collect()
 }
 
 /// Returns whether this member waits for the voters that it recorded last. The group may have moved away from them.
-pub(super) fn is_awaiting_voters(context: &ClusterContext) -> bool {
-    let is_open = context.management_replica().is_some();
-    !is_open && context.identity().formed && is_voter(context) && !is_in_memory(context)
+pub(super) fn is_awaiting_voters(sidecar: &LocalSidecar, host: &ReplicaHost, cluster_view: &ClusterView) -> bool {
+    let is_open = host.management_replica().is_some();
+    !is_open && sidecar.identity().formed && is_voter(sidecar) && !is_in_memory(sidecar, cluster_view)
 }
 
 /// Asks the leader for the current voters. There may be no leader without this member, so a peer's registry is trusted
 /// if it lists this member, and never if it does not.
-pub(super) async fn refresh(context: &ClusterContext, heard: &ClusterRegistry) -> Result<(), String> {
-    let (Some(store), Some(cluster_id)) = (context.store(), context.identity().cluster_id) else { return Ok(()) };
-    let registry = match super::registry::read_linearizable(context).await {
+pub(super) async fn refresh(
+    sidecar: &LocalSidecar,
+    network: &PeerNetwork,
+    router: &Router,
+    heard: &ClusterRegistry,
+) -> Result<(), String> {
+    let (Some(store), Some(cluster_id)) = (sidecar.store(), sidecar.identity().cluster_id) else { return Ok(()) };
+    let registry = match super::registry::read_linearizable(router).await {
         Ok(registry) => registry,
-        Err(_) if heard.management.is_some() && !is_elsewhere(context, heard) => heard.clone(),
+        Err(_) if heard.management.is_some() && !is_elsewhere(sidecar, heard) => heard.clone(),
         Err(rejection) => return Err(rejection.message),
     };
-    store_voters(context.env(), store, &registry, cluster_id).await.map_err(|error| error.to_string())?;
-    context.peer_monitor().notify_changed();
+    store_voters(&sidecar.env, store, &registry, cluster_id).await.map_err(|error| error.to_string())?;
+    network.peer_monitor.notify_changed();
     Ok(())
 }
 
 /// Returns whether the local replica has heard from no leader for so long that it may have been removed.
-pub(super) fn may_be_removed(context: &ClusterContext) -> bool {
-    let replica = context.management_replica();
+pub(super) fn may_be_removed(host: &ReplicaHost) -> bool {
+    let replica = host.management_replica();
     replica.is_some_and(|replica| replica.is_durable() && replica.silent_ms() > limits::STALE_MS)
 }
 
 /// Returns whether the registry places the management group on other members only.
-pub(super) fn is_elsewhere(context: &ClusterContext, registry: &ClusterRegistry) -> bool {
-    let own = context.own_replica();
+pub(super) fn is_elsewhere(sidecar: &LocalSidecar, registry: &ClusterRegistry) -> bool {
+    let own = sidecar.own_replica();
     let recorded = registry.partition(&PartitionId::system());
     recorded
         .is_some_and(|(_, partition)| !partition.replicas.contains(&own) && !partition.initial_voters().contains(&own))

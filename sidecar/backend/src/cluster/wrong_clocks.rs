@@ -4,21 +4,22 @@ use coterie_core::limits::CLOCK_SKEW_MS_MAX;
 use coterie_core::{MemberName, clocks};
 use coterie_proto::{peer, v1};
 
-use crate::cluster::context::ClusterContext;
+use super::diagnosis::Diagnosis;
+use super::parts::{LocalSidecar, PeerNetwork};
 
 /// Sets this member's [majority clock](coterie_env::MajorityClock). Returns the reachable members whose clocks are wrong.
-pub(super) fn compare(context: &ClusterContext) -> Vec<peer::WrongClock> {
-    let env = context.env();
+pub(super) fn compare(sidecar: &LocalSidecar, network: &PeerNetwork) -> Vec<peer::WrongClock> {
+    let env = &sidecar.env;
     let own_ms = env.clock.wall_ms().wrapping_sub(env.clock.monotonic_ms()).cast_signed();
-    let mut all = context.peer_monitor().clocks();
-    all.insert(context.name().clone(), own_ms..=own_ms);
+    let mut all = network.peer_monitor.clocks();
+    all.insert(sidecar.name().clone(), own_ms..=own_ms);
 
     let majority_against = |member: &MemberName| {
         clocks::majority(all.iter().filter(|(other, _)| *other != member).map(|(_, offsets)| offsets))
     };
-    env.majority_clock.set(majority_against(context.name()), CLOCK_SKEW_MS_MAX);
+    env.majority_clock.set(majority_against(sidecar.name()), CLOCK_SKEW_MS_MAX);
 
-    let wrong = all.iter().filter(|(member, _)| context.is_up(member)).filter_map(|(member, offsets)| {
+    let wrong = all.iter().filter(|(member, _)| network.is_up(member)).filter_map(|(member, offsets)| {
         let error_ms = clocks::error_ms(offsets, &majority_against(member)?)?;
         // Each change is sent to all client sidecars, so the jitter of the measurement must not show.
         Some(peer::WrongClock {
@@ -40,7 +41,7 @@ pub(super) fn log_changes(before: &[peer::WrongClock], after: &[peer::WrongClock
 }
 
 /// Returns the wrong clocks, for the status.
-pub(super) fn list(context: &ClusterContext) -> Vec<v1::WrongClock> {
-    let clocks = context.diagnosis().wrong_clocks.clone().into_iter();
+pub(super) fn list(diagnosis: &Diagnosis) -> Vec<v1::WrongClock> {
+    let clocks = diagnosis.findings().wrong_clocks.clone().into_iter();
     clocks.map(|peer::WrongClock { member, ahead_seconds }| v1::WrongClock { member, ahead_seconds }).collect()
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use coterie_core::config::{Config, Security};
 use coterie_core::registry::MemberKind;
 use coterie_core::{Rejection, Run};
-use coterie_env::{Env, OpaqueArc};
+use coterie_env::Env;
 use coterie_replication::{Capacity, Ticker, Timing};
 use coterie_store::data_dir::Volume;
 use tokio::sync::watch;
@@ -28,13 +28,19 @@ use crate::base::shutdown::Shutdown;
 use crate::base::state::SidecarState;
 use crate::base::traces::Tracer;
 use crate::base::versions::Versions;
-use crate::cluster::context::{self, ClusterContext};
+use crate::cluster::copies::AwaitedCopies;
+use crate::cluster::declared_rules::Declarations;
+use crate::cluster::diagnosis::Diagnosis;
+use crate::cluster::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use crate::cluster::readiness::Probes;
+use crate::cluster::status::StatusCollector;
+use crate::cluster::tenancy::RulesLease;
 use crate::cluster::topology::TopologyPublisher;
 use crate::membership::peer_monitor::{LocalMember, PeerMonitor};
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::management_client::ManagementClient;
 use crate::routing::router::{DeclaredPartitionGroups, Router};
+use crate::services::rights::Authorizer;
 use crate::storage::{self, Sizes};
 use crate::transport::client::{Peers, Sender};
 use crate::transport::issued::IssuedCertificate;
@@ -138,40 +144,71 @@ pub(super) async fn assemble(
     });
     let tasks = Tasks::new(&env, router.clone(), sessions.clone(), &stopping);
     let rate_limiters = RateLimiters::new(&env, router.clone(), peers.clone());
-    let context = ClusterContext(OpaqueArc::new(context::Parts {
+    let sidecar = Arc::new(LocalSidecar {
         env,
         config,
-        run,
         versions,
+        run,
+        ticker,
         store,
         identity_store,
-        state: watch::Sender::new(SidecarState::Starting),
         issued,
-        peers,
-        peer_monitor,
-        cluster_view,
-        partitions,
-        ticker,
-        capacity,
-        session_trackers,
-        router,
-        management_client,
+        state: watch::Sender::new(SidecarState::Starting),
+        refusals: peer_monitor.clone(),
         stopping: stopping.clone(),
         failed: watch::Sender::new(None),
-        seen_groups: std::sync::Mutex::default(),
-        sent_views: Default::default(),
-        recorded_rules: Default::default(),
-        rules_valid_until_ms: Default::default(),
-        awaited_copies: std::sync::Mutex::default(),
-        staged_replicas: std::sync::Mutex::default(),
-        slowness: Default::default(),
-        diagnosis: Default::default(),
-    }));
+    });
+    let (owner, transport) = (sidecar.clone(), peers.clone());
+    let host = Arc::new(ReplicaHost { partitions: partitions.clone(), session_trackers, capacity, owner, transport });
+    let network = Arc::new(PeerNetwork { peers, peer_monitor, own: sidecar.clone() });
+
+    let declarations = Arc::new(Declarations::new(sidecar.clone(), router.clone()));
+    let rules_lease = Arc::new(RulesLease {
+        sidecar: sidecar.clone(),
+        host: host.clone(),
+        cluster_view: cluster_view.clone(),
+        declarations: declarations.clone(),
+        valid_until_ms: Default::default(),
+    });
+    let authorizer = Arc::new(Authorizer { rules_lease: rules_lease.clone(), partitions, router: router.clone() });
+
+    let (diagnosis, awaited_copies) = (Arc::<Diagnosis>::default(), Arc::<AwaitedCopies>::default());
+    let status = Arc::new(StatusCollector {
+        sidecar: sidecar.clone(),
+        host: host.clone(),
+        network: network.clone(),
+        cluster_view: cluster_view.clone(),
+        diagnosis: diagnosis.clone(),
+        awaited_copies: awaited_copies.clone(),
+    });
+    let probes = Probes {
+        sidecar: sidecar.clone(),
+        host: host.clone(),
+        network: network.clone(),
+        cluster_view,
+        declarations: declarations.clone(),
+        awaited_copies: awaited_copies.clone(),
+        was_ready: Default::default(),
+        caught_up_ms: Default::default(),
+    };
+
     let inner = Inner {
-        probes: Probes::new(context.clone()),
+        sidecar,
+        host,
+        network,
+        router,
+        management_client,
+        declarations,
+        rules_lease,
+        authorizer,
+        diagnosis,
+        awaited_copies,
+        staging: Arc::default(),
+        sent_views: Arc::default(),
+        status,
+        probes,
         reverse_links: is_client.then(ReverseLinks::default),
         topology: TopologyPublisher::default(),
-        context,
         sessions,
         presences,
         locks,

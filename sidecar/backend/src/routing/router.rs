@@ -121,6 +121,26 @@ impl Router {
         &self.0.tracer
     }
 
+    /// Returns the cached view of the cluster, by which it routes.
+    pub fn cluster_view(&self) -> &ClusterView {
+        &self.0.cluster_view
+    }
+
+    /// Returns whether the local replica leads a partition.
+    pub(crate) fn leads(&self, id: &PartitionId) -> bool {
+        self.0.partitions.get(id).is_some_and(|local| local.is_leading())
+    }
+
+    /// Returns the deadline of a request that starts now.
+    pub(crate) fn request_deadline(&self) -> Deadline {
+        Deadline::for_request(&self.0.env)
+    }
+
+    /// Returns the deadline of one attempt that starts now.
+    pub(crate) fn attempt_deadline(&self) -> Deadline {
+        Deadline::for_attempt(&self.0.env)
+    }
+
     /// Returns the partition groups that hold primitives, each with its number of partitions.
     pub fn partition_groups(&self) -> Result<Vec<(PartitionGroupName, u32)>, Rejection> {
         let view = self.0.cluster_view.view()?;

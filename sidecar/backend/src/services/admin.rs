@@ -1,5 +1,6 @@
 //! The admin service, which the operator and the CLI call.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::RegistryOp;
@@ -20,10 +21,12 @@ use crate::base::deadline::Deadline;
 use crate::base::grpc_status::{RpcResult, to_status};
 use crate::base::limits;
 use crate::cluster;
-use crate::cluster::context::ClusterContext;
+use crate::cluster::diagnosis::Diagnosis;
+use crate::cluster::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use crate::cluster::recovery;
-use crate::cluster::status;
-use crate::services::rights::Rights;
+use crate::cluster::status::StatusCollector;
+use crate::routing::router::Router;
+use crate::services::rights::{Authorizer, Rights};
 use crate::transport::connection::caller;
 
 mod leaders;
@@ -31,32 +34,33 @@ mod tenancy;
 
 /// Implements `coterie.admin.v1.Admin`.
 pub(crate) struct Service {
-    context: ClusterContext,
-    presences: Presences,
+    pub(crate) sidecar: Arc<LocalSidecar>,
+    pub(crate) host: Arc<ReplicaHost>,
+    pub(crate) network: Arc<PeerNetwork>,
+    pub(crate) router: Router,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) diagnosis: Arc<Diagnosis>,
+    pub(crate) status: Arc<StatusCollector>,
+    pub(crate) presences: Presences,
 }
 
 impl Service {
-    /// Creates the service.
-    pub(crate) fn new(context: ClusterContext, presences: Presences) -> Self {
-        Self { context, presences }
-    }
-
     fn deadline(&self) -> Deadline {
-        Deadline::for_request(self.context.env())
+        self.router.request_deadline()
     }
 
     /// Adds to a partition group's status what the registry and the local replicas know.
     fn group_state(&self, group: v1::PartitionGroupStatus) -> admin::PartitionGroupState {
         let v1::PartitionGroupStatus { name, r#type, partitions, state } = group;
-        let view = self.context.cluster_view().view().ok();
+        let view = self.router.cluster_view().view().ok();
         let registry = view.as_ref().map(|view| &view.registry);
         let group = PartitionGroupName(name.clone());
         let record = registry.and_then(|registry| registry.group(&group));
         let primitives = registry.map_or(0, |registry| registry.primitive_count(&group));
         let members = record.iter().flat_map(|record| &record.members).map(|member| member.0.clone()).collect();
         let is_in_memory = r#type == protocol_label(Protocol::PrimaryBackup);
-        let own = &self.context.name().0;
-        let is_absent = |member: &String| !self.context.is_up(&MemberName(member.clone()));
+        let own = &self.sidecar.name().0;
+        let is_absent = |member: &String| !self.network.is_up(&MemberName(member.clone()));
         let partition_states = partitions.into_iter().map(|status| {
             let id = PartitionId { group: group.clone(), index: status.partition };
             let is_behind = |member: &String| {
@@ -70,7 +74,7 @@ impl Service {
             let lags = |member: &&String| !coming.contains(member) && (is_absent(member) || is_behind(member));
             admin::PartitionState {
                 lagging: status.replicas.iter().filter(lags).cloned().collect(),
-                stalled: cluster::slow_parts::stall(&self.context, &id, &status.leader).is_some(),
+                stalled: cluster::slow_parts::stall(&self.diagnosis, &id, &status.leader).is_some(),
                 read_only: if status.leader == *own { status.read_only } else { String::new() },
                 partition: status.partition,
                 leader: status.leader,
@@ -80,7 +84,7 @@ impl Service {
                 in_sync: status.in_sync,
                 data_losses: status.data_losses,
                 leaving: status.leaving,
-                memory_bytes: self.context.partitions().get(&id).map_or(0, |local| local.charged_memory().bytes),
+                memory_bytes: self.host.partitions.get(&id).map_or(0, |local| local.charged_memory().bytes),
                 coming,
             }
         });
@@ -106,8 +110,7 @@ impl Service {
     /// Returns whether a member votes in a partition with its current data directory, as far as the local replica
     /// knows.
     fn votes(&self, partition: &PartitionId, member: &str) -> bool {
-        let (Some(local), Ok(view)) = (self.context.partitions().get(partition), self.context.cluster_view().view())
-        else {
+        let (Some(local), Ok(view)) = (self.host.partitions.get(partition), self.router.cluster_view().view()) else {
             return true;
         };
         let record = view.registry.members.get(&MemberName(member.to_owned()));
@@ -115,7 +118,7 @@ impl Service {
     }
 
     fn state(&self, name: &str) -> Option<admin::PartitionGroupState> {
-        let groups = status::partition_groups(&self.context);
+        let groups = self.status.partition_groups();
         groups.into_iter().find(|group| group.name == name).map(|group| self.group_state(group))
     }
 
@@ -129,7 +132,7 @@ impl Service {
                 return Err(Rejection::new(ErrorCode::InvalidArgument, message));
             }
         };
-        let view = self.context.cluster_view().view()?;
+        let view = self.router.cluster_view().view()?;
         let members: Vec<MemberName> = members.into_iter().map(MemberName).collect();
         let candidates = placement::candidates(&view.registry, &members);
         // Place an existing group too: that checks that there are enough members.
@@ -153,7 +156,7 @@ impl Service {
         if present.is_some_and(|present| is_same(present) && !is_spread(present)) {
             let (partition_group, members) = (group.clone(), members.clone());
             let op = RegistryOp::SetReplication { partition_group, replicas, members };
-            self.context.router().write_registry(op, self.deadline()).await?;
+            self.router.write_registry(op, self.deadline()).await?;
         }
         let state = self.state(&name);
         if let Some(state) = state.filter(|_| group.is_system()) {
@@ -170,7 +173,7 @@ impl Service {
             min_in_sync,
             generation: 0,
         };
-        cluster::groups::create_partition_group(&self.context, record, self.deadline()).await?;
+        cluster::groups::create_partition_group(&self.sidecar, &self.router, record, self.deadline()).await?;
         let forming = || admin::PartitionGroupState {
             name: name.clone(),
             r#type: r#type.clone(),
@@ -184,8 +187,8 @@ impl Service {
 
     async fn transfer(&self, id: &PartitionId, to: Option<MemberName>) -> Result<MemberName, Rejection> {
         let invalid = |message: String| Rejection::new(ErrorCode::InvalidArgument, message);
-        let own = self.context.name();
-        let local = self.context.partitions().get(id).filter(Partition::is_leading);
+        let own = self.sidecar.name();
+        let local = self.host.partitions.get(id).filter(Partition::is_leading);
         let local = local.ok_or_else(|| invalid(format!("{own} does not lead {id}: ask the one that does")))?;
         let is_done = match &to {
             Some(to) => local.transfer_leadership_to(to).await,
@@ -226,20 +229,20 @@ fn check_voters(present: Option<&PartitionGroupRecord>, replicas: u32) -> Result
 }
 
 /// Returns the message of a request, if the caller has the operator's certificate.
-pub(super) fn from_operator<T>(context: &ClusterContext, request: Request<T>) -> Result<T, Status> {
-    Rights::new(context, &caller(&request)).authorize(Action::Operate, String::new).map_err(to_status)?;
+pub(super) fn from_operator<T>(authorizer: &Authorizer, request: Request<T>) -> Result<T, Status> {
+    Rights::new(authorizer, &caller(&request)).authorize(Action::Operate, String::new).map_err(to_status)?;
     Ok(request.into_inner())
 }
 
 /// Like [`from_operator`], for a call that a certificate for backups allows too.
-pub(super) fn from_backup_role<T>(context: &ClusterContext, request: Request<T>) -> Result<T, Status> {
-    Rights::new(context, &caller(&request)).authorize(Action::BackUp, String::new).map_err(to_status)?;
+pub(super) fn from_backup_role<T>(authorizer: &Authorizer, request: Request<T>) -> Result<T, Status> {
+    Rights::new(authorizer, &caller(&request)).authorize(Action::BackUp, String::new).map_err(to_status)?;
     Ok(request.into_inner())
 }
 
 /// Like [`from_operator`], with the audit line of a call that may discard data of any partition group.
-pub(super) fn audited_from_operator<T>(context: &ClusterContext, request: Request<T>) -> Result<T, Status> {
-    Rights::new(context, &caller(&request)).authorize(Action::DiscardData, String::new).map_err(to_status)?;
+pub(super) fn audited_from_operator<T>(authorizer: &Authorizer, request: Request<T>) -> Result<T, Status> {
+    Rights::new(authorizer, &caller(&request)).authorize(Action::DiscardData, String::new).map_err(to_status)?;
     Ok(request.into_inner())
 }
 
@@ -248,18 +251,18 @@ impl Admin for Service {
     type WatchLeaderStream = BoxStream<'static, Result<admin::Leader, Status>>;
 
     async fn watch_leader(&self, request: Request<admin::WatchLeaderRequest>) -> RpcResult<Self::WatchLeaderStream> {
-        let admin::WatchLeaderRequest { group, partition_group } = from_operator(&self.context, request)?;
-        let leaders = leaders::watch(self.context.clone(), &group, &partition_group);
+        let admin::WatchLeaderRequest { group, partition_group } = from_operator(&self.authorizer, request)?;
+        let leaders = leaders::watch(self.router.clone(), self.sidecar.stopping(), &group, &partition_group);
         Ok(Response::new(leaders.map_err(to_status)?.map(Ok).boxed()))
     }
 
     async fn status(&self, request: Request<admin::StatusRequest>) -> RpcResult<admin::StatusResponse> {
-        let admin::StatusRequest { without_clients } = from_backup_role(&self.context, request)?;
+        let admin::StatusRequest { without_clients } = from_backup_role(&self.authorizer, request)?;
         let status = match without_clients {
-            true => status::collect_without_clients(&self.context),
-            false => status::collect(&self.context),
+            true => self.status.collect_without_clients(),
+            false => self.status.collect(),
         };
-        let records = self.context.cluster_view().view().ok();
+        let records = self.router.cluster_view().view().ok();
         let default_group = records.as_ref().and_then(|view| view.registry.default_group.clone());
         let members = status.members.into_iter().map(|member| {
             let name = MemberName(member.name);
@@ -284,14 +287,14 @@ impl Admin for Service {
             state: status.state,
             reason: status.reason,
             partition_groups: status.partition_groups.into_iter().map(|group| self.group_state(group)).collect(),
-            certificate_expires_s: self.context.certificate_expires_s().unwrap_or_default(),
+            certificate_expires_s: self.sidecar.certificate_expires_s().unwrap_or_default(),
             default_partition_group: default_group.unwrap_or_default().0,
             machine_version: records.as_ref().map_or(0, |view| view.machine_version),
             generation: records.as_ref().map_or(0, |view| view.registry.ended_generations),
             timeline: records.as_ref().map_or(0, |view| Timeline::of(view.revision).0),
             awaits_restore: records
                 .as_ref()
-                .map(|view| cluster::groups::awaited_restore(&self.context, view).is_some()),
+                .map(|view| cluster::groups::awaited_restore(&self.sidecar, view).is_some()),
             tenancies: records.as_ref().map(|view| tenancy::states(&view.registry)).unwrap_or_default(),
             held_defaults: records
                 .as_ref()
@@ -302,19 +305,20 @@ impl Admin for Service {
                 .iter()
                 .flat_map(|view| view.registry.open_groups().map(|name| name.0.clone()))
                 .collect(),
-            metrics_token: self.context.metrics_token().unwrap_or_default().to_owned(),
-            now_ms: self.context.env().clock.wall_ms(),
+            metrics_token: self.sidecar.metrics_token().unwrap_or_default().to_owned(),
+            now_ms: self.sidecar.env.clock.wall_ms(),
             leading_applications: u32::try_from(self.presences.leader_count()).unwrap_or(u32::MAX),
         }))
     }
 
     async fn survey(&self, request: Request<admin::SurveyRequest>) -> RpcResult<admin::SurveyResponse> {
-        from_operator(&self.context, request)?;
-        recovery::survey(&self.context).map(Response::new).map_err(to_status)
+        from_operator(&self.authorizer, request)?;
+        recovery::survey(&self.sidecar, &self.host, &self.network).map(Response::new).map_err(to_status)
     }
 
     async fn recover(&self, request: Request<admin::RecoverRequest>) -> RpcResult<admin::RecoverResponse> {
-        recovery::recover(&self.context, audited_from_operator(&self.context, request)?).map_err(to_status)?;
+        recovery::recover(&self.sidecar, &self.host, &self.network, audited_from_operator(&self.authorizer, request)?)
+            .map_err(to_status)?;
         Ok(Response::new(admin::RecoverResponse {}))
     }
 
@@ -322,7 +326,7 @@ impl Admin for Service {
         &self,
         request: Request<admin::PartitionGroupSpec>,
     ) -> RpcResult<admin::PartitionGroupState> {
-        self.apply(from_operator(&self.context, request)?).await.map(Response::new).map_err(to_status)
+        self.apply(from_operator(&self.authorizer, request)?).await.map(Response::new).map_err(to_status)
     }
 
     async fn delete_partition_group(
@@ -332,13 +336,13 @@ impl Admin for Service {
         let caller = caller(&request);
         let admin::DeletePartitionGroupRequest { name, force } = request.into_inner();
         let name = PartitionGroupName(name);
-        let rights = Rights::new(&self.context, &caller).in_group(&name);
+        let rights = Rights::new(&self.authorizer, &caller).in_group(&name);
         rights.authorize(Action::DiscardData, String::new).map_err(to_status)?;
 
         let existed =
-            self.context.cluster_view().view().is_ok_and(|view| view.registry.partition_groups.contains_key(&name));
+            self.router.cluster_view().view().is_ok_and(|view| view.registry.partition_groups.contains_key(&name));
         let deadline = self.deadline();
-        cluster::groups::delete_partition_group(&self.context, name, force, deadline).await.map_err(to_status)?;
+        cluster::groups::delete_partition_group(&self.router, name, force, deadline).await.map_err(to_status)?;
         Ok(Response::new(admin::DeletePartitionGroupResponse { existed }))
     }
 
@@ -346,8 +350,10 @@ impl Admin for Service {
         &self,
         request: Request<admin::SetDefaultPartitionGroupRequest>,
     ) -> RpcResult<admin::SetDefaultPartitionGroupResponse> {
-        let admin::SetDefaultPartitionGroupRequest { name, force } = from_operator(&self.context, request)?;
-        let set = cluster::default_group::set(&self.context, &PartitionGroupName(name), force, self.deadline()).await;
+        let admin::SetDefaultPartitionGroupRequest { name, force } = from_operator(&self.authorizer, request)?;
+        let set =
+            cluster::default_group::set(&self.sidecar, &self.router, &PartitionGroupName(name), force, self.deadline())
+                .await;
         set.map(|()| Response::new(admin::SetDefaultPartitionGroupResponse {})).map_err(to_status)
     }
 
@@ -356,23 +362,23 @@ impl Admin for Service {
         request: Request<admin::MoveNamespaceRequest>,
     ) -> RpcResult<admin::MoveNamespaceResponse> {
         let admin::MoveNamespaceRequest { namespace, partition_group, leave_tasks } =
-            from_operator(&self.context, request)?;
+            from_operator(&self.authorizer, request)?;
         let to = PartitionGroupName(partition_group);
         let moved =
-            cluster::namespace_moves::move_namespace(&self.context, &namespace, &to, leave_tasks, self.deadline());
+            cluster::namespace_moves::move_namespace(&self.router, &namespace, &to, leave_tasks, self.deadline());
         moved.await.map(|()| Response::new(admin::MoveNamespaceResponse {})).map_err(to_status)
     }
 
     async fn set_tenancy(&self, request: Request<admin::SetTenancyRequest>) -> RpcResult<admin::SetTenancyResponse> {
-        let admin::SetTenancyRequest { partition_group, tenancy } = from_operator(&self.context, request)?;
+        let admin::SetTenancyRequest { partition_group, tenancy } = from_operator(&self.authorizer, request)?;
         let (name, tenancy) = (PartitionGroupName(partition_group), tenancy::from_wire(tenancy).map_err(to_status)?);
-        cluster::declared_rules::set(&self.context, &name, tenancy).await.map_err(to_status)?;
+        cluster::declared_rules::set(&self.sidecar, &self.router, &name, tenancy).await.map_err(to_status)?;
         Ok(Response::new(admin::SetTenancyResponse {}))
     }
 
     async fn set_open(&self, request: Request<admin::SetOpenRequest>) -> RpcResult<admin::SetOpenResponse> {
-        let admin::SetOpenRequest { partition_group, open } = from_operator(&self.context, request)?;
-        let set = cluster::admission::set_open(&self.context, &PartitionGroupName(partition_group), open).await;
+        let admin::SetOpenRequest { partition_group, open } = from_operator(&self.authorizer, request)?;
+        let set = cluster::admission::set_open(&self.router, &PartitionGroupName(partition_group), open).await;
         set.map(|()| Response::new(admin::SetOpenResponse {})).map_err(to_status)
     }
 
@@ -380,8 +386,8 @@ impl Admin for Service {
         &self,
         request: Request<admin::ClientNamespaces>,
     ) -> RpcResult<admin::SetClientNamespacesResponse> {
-        let namespaces = tenancy::namespaces_from_wire(from_operator(&self.context, request)?).map_err(to_status)?;
-        cluster::admission::set_namespaces(&self.context, namespaces).await.map_err(to_status)?;
+        let namespaces = tenancy::namespaces_from_wire(from_operator(&self.authorizer, request)?).map_err(to_status)?;
+        cluster::admission::set_namespaces(&self.router, namespaces).await.map_err(to_status)?;
         Ok(Response::new(admin::SetClientNamespacesResponse {}))
     }
 
@@ -389,9 +395,9 @@ impl Admin for Service {
         &self,
         request: Request<admin::RetireMemberRequest>,
     ) -> RpcResult<admin::RetireMemberResponse> {
-        let admin::RetireMemberRequest { member, retired } = from_operator(&self.context, request)?;
+        let admin::RetireMemberRequest { member, retired } = from_operator(&self.authorizer, request)?;
         let op = RegistryOp::Retire { member: MemberName(member), is_retired: retired };
-        self.context.router().write_registry(op, self.deadline()).await.map_err(to_status)?;
+        self.router.write_registry(op, self.deadline()).await.map_err(to_status)?;
         Ok(Response::new(admin::RetireMemberResponse {}))
     }
 
@@ -399,9 +405,9 @@ impl Admin for Service {
         &self,
         request: Request<admin::LocateMemberRequest>,
     ) -> RpcResult<admin::LocateMemberResponse> {
-        let admin::LocateMemberRequest { member, zone } = from_operator(&self.context, request)?;
+        let admin::LocateMemberRequest { member, zone } = from_operator(&self.authorizer, request)?;
         let op = RegistryOp::SetZone { member: MemberName(member), zone };
-        self.context.router().write_registry(op, self.deadline()).await.map_err(to_status)?;
+        self.router.write_registry(op, self.deadline()).await.map_err(to_status)?;
         Ok(Response::new(admin::LocateMemberResponse {}))
     }
 
@@ -410,7 +416,7 @@ impl Admin for Service {
         request: Request<admin::TransferPartitionRequest>,
     ) -> RpcResult<admin::TransferPartitionResponse> {
         let admin::TransferPartitionRequest { partition_group, partition: index, to } =
-            from_operator(&self.context, request)?;
+            from_operator(&self.authorizer, request)?;
         let id = PartitionId { group: PartitionGroupName(partition_group), index };
         let to = Some(to).filter(|to| !to.is_empty()).map(MemberName);
         let leader = self.transfer(&id, to).await.map_err(to_status)?.0;

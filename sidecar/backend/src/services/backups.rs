@@ -21,24 +21,31 @@ use tonic::{Request, Response, Status, Streaming};
 use super::admin::{audited_from_operator, from_backup_role, from_operator};
 use crate::base::grpc_status::{RpcResult, to_status};
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
+use crate::cluster::declared_rules::Declarations;
+use crate::cluster::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use crate::cluster::restore;
+use crate::cluster::staging::Staging;
+use crate::routing::router::Router;
+use crate::services::rights::Authorizer;
 
 const SILENCE: Duration = Duration::from_millis(limits::BACKUP_SILENCE_MS);
 
 type Export = BoxStream<'static, Result<ExportPartitionResponse, Status>>;
 
 /// Implements `coterie.admin.v1.Backups`.
-pub(super) struct Service {
-    context: ClusterContext,
-    exports: Arc<Semaphore>,
+pub(crate) struct Service {
+    pub(crate) sidecar: Arc<LocalSidecar>,
+    pub(crate) host: Arc<ReplicaHost>,
+    pub(crate) network: Arc<PeerNetwork>,
+    pub(crate) router: Router,
+    pub(crate) declarations: Arc<Declarations>,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) staging: Arc<Staging>,
+    /// Bounds the exports that run at once.
+    pub(crate) exports: Arc<Semaphore>,
 }
 
 impl Service {
-    pub(super) fn new(context: ClusterContext) -> Self {
-        Self { context, exports: Arc::new(Semaphore::new(limits::EXPORTS_MAX)) }
-    }
-
     /// Streams the chunks of an image. A caller that stops reading loses the image.
     fn encode(&self, image: MachineImage, permit: OwnedSemaphorePermit) -> Export {
         let (encoder, mut encoded) = mpsc::channel(1);
@@ -52,10 +59,10 @@ impl Service {
             }
             drop(permit);
         };
-        self.context.env().spawn.dedicated("export", Box::pin(encode));
+        self.sidecar.env.spawn.dedicated("export", Box::pin(encode));
         // A dedicated thread has no timers, so a task watches the progress.
         let (sender, receiver) = mpsc::channel(limits::BACKUP_CHUNKS_IN_FLIGHT);
-        self.context.spawn("export", async move {
+        self.sidecar.spawn("export", async move {
             while let Some(chunk) = encoded.recv().await {
                 if sender.send_timeout(chunk, SILENCE).await.is_err() {
                     break;
@@ -71,7 +78,7 @@ impl Service {
         mut chunks: impl Stream<Item = Result<Bytes, Status>> + Unpin,
         finish: impl FnOnce(Machine) -> Result<T, Rejection> + Send + 'static,
     ) -> Result<T, Status> {
-        let version = self.context.versions().machine;
+        let version = self.sidecar.versions.machine;
         let (sender, mut receiver) = mpsc::channel::<Bytes>(limits::BACKUP_CHUNKS_IN_FLIGHT);
         let decode = async move {
             let mut restorer = Restorer::with_supported_version(version);
@@ -88,7 +95,7 @@ impl Service {
             }
             Ok(())
         };
-        let decoded = run_on_thread(self.context.env(), "import", decode);
+        let decoded = run_on_thread(&self.sidecar.env, "import", decode);
         let ((), machine) = try_join(feed, decoded.map_err(|error| Status::internal(error.to_string()))).await?;
         machine.map_err(to_status)
     }
@@ -115,13 +122,13 @@ impl Backups for Service {
 
     async fn export_partition(&self, request: Request<admin::ExportPartitionRequest>) -> RpcResult<Export> {
         let admin::ExportPartitionRequest { partition_group, partition: index } =
-            from_backup_role(&self.context, request)?;
-        let (id, own) = (PartitionId { group: partition_group.as_str().into(), index }, self.context.name());
+            from_backup_role(&self.authorizer, request)?;
+        let (id, own) = (PartitionId { group: partition_group.as_str().into(), index }, self.sidecar.name());
         let permit = self.exports.clone().try_acquire_owned();
         let permit =
             permit.map_err(|_| Status::unavailable(format!("{own} already serves {} backups", limits::EXPORTS_MAX)))?;
         let not_leader = || Status::unavailable(format!("{own} does not lead {id} with a quorum"));
-        let local = self.context.partitions().get(&id).ok_or_else(not_leader)?;
+        let local = self.host.partitions.get(&id).ok_or_else(not_leader)?;
         local.confirm_leadership(Duration::from_millis(limits::STALL_MS)).await.map_err(|_| not_leader())?;
         let (state, image) = local.with_machine(|machine| {
             let state = admin::ExportedState {
@@ -143,27 +150,31 @@ impl Backups for Service {
         &self,
         request: Request<Streaming<admin::BeginRestoreRequest>>,
     ) -> RpcResult<admin::BeginRestoreResponse> {
-        let mut messages = from_operator(&self.context, request)?;
+        let mut messages = from_operator(&self.authorizer, request)?;
         let settings = next(&mut messages).await?.unwrap_or_default();
         let backup = self.decode(messages.map_ok(|message| message.chunk), |machine| Ok(Box::new(machine))).await?;
-        restore::begin(&self.context, &backup, settings).await.map(Response::new).map_err(to_status)
+        restore::begin(&self.sidecar, &self.network, &self.router, &self.declarations, &backup, settings)
+            .await
+            .map(Response::new)
+            .map_err(to_status)
     }
 
     async fn import_partition(
         &self,
         request: Request<Streaming<admin::ImportPartitionRequest>>,
     ) -> RpcResult<admin::ImportPartitionResponse> {
-        let mut messages = from_operator(&self.context, request)?;
+        let mut messages = from_operator(&self.authorizer, request)?;
         let admin::ImportPartitionRequest { partition, generation, memory_bytes, now_ms, drop_overdue, chunk: _ } =
             next(&mut messages).await?.unwrap_or_default();
         let planned = partition.ok_or_else(|| Status::invalid_argument("partition: the first message must name it"))?;
-        restore::reserve(&self.context, &planned, generation, memory_bytes).map_err(to_status)?;
+        restore::reserve(&self.sidecar, &self.host, &self.staging, &planned, generation, memory_bytes)
+            .map_err(to_status)?;
         let finish = move |mut machine: Machine| {
             let overdue_entries = machine.age_entries(now_ms, drop_overdue);
             Ok((Box::new(machine.into_restored(generation, now_ms)?), overdue_entries))
         };
         let (machine, overdue_entries) = self.decode(messages.map_ok(|message| message.chunk), finish).await?;
-        restore::stage(&self.context, planned, generation, *machine).await.map_err(to_status)?;
+        restore::stage(&self.sidecar, &self.staging, planned, generation, *machine).await.map_err(to_status)?;
         Ok(Response::new(admin::ImportPartitionResponse { overdue_entries }))
     }
 
@@ -171,7 +182,7 @@ impl Backups for Service {
         &self,
         request: Request<admin::FinishRestoreRequest>,
     ) -> RpcResult<admin::FinishRestoreResponse> {
-        restore::finish(&self.context, &audited_from_operator(&self.context, request)?.plan)
+        restore::finish(&self.router, &audited_from_operator(&self.authorizer, request)?.plan)
             .await
             .map_err(to_status)?;
         Ok(Response::new(admin::FinishRestoreResponse {}))

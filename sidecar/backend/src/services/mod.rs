@@ -1,6 +1,6 @@
 //! What this sidecar serves to peers, the operator and the command line.
 
 pub(crate) mod admin;
-mod backups;
+pub(crate) mod backups;
 pub(crate) mod peer;
-mod rights;
+pub(crate) mod rights;

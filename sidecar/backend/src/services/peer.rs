@@ -33,11 +33,14 @@ use crate::base::limits;
 use crate::base::rejections::invalid;
 use crate::base::versions::WireVersions;
 use crate::cluster;
-use crate::cluster::context::ClusterContext;
-use crate::cluster::tenancy::Viewer;
+use crate::cluster::diagnosis::Diagnosis;
+use crate::cluster::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
+use crate::cluster::registry_changes::SentViews;
+use crate::cluster::tenancy::{RulesLease, Viewer};
 use crate::cluster::topology::TopologyPublisher;
-use crate::services::admin;
-use crate::services::rights::Rights;
+use crate::routing::router::Router;
+use crate::services::rights::{Authorizer, Rights};
+use crate::services::{admin, backups};
 use crate::transport::client::from_wire;
 use crate::transport::client::tunnel;
 use crate::transport::connection::{Caller, accept};
@@ -63,23 +66,24 @@ use withdrawals::Withdrawals;
 pub(crate) async fn serve(
     service: Service,
     admin: admin::Service,
+    backups: backups::Service,
     listener: Box<dyn Listener>,
     tls: Option<Arc<Tls>>,
 ) -> io::Result<()> {
-    let context = service.context.clone();
     let (connections, accepted) = mpsc::channel(limits::HANDSHAKES_MAX);
-    let stop = context.stopping();
-    let env = context.env().clone();
-    let plaintext = context.config().security == coterie_core::config::Security::PlaintextAnywhere;
+    let stop = service.sidecar.stopping();
+    let env = service.sidecar.env.clone();
+    let plaintext = service.sidecar.config.security == coterie_core::config::Security::PlaintextAnywhere;
     env.spawn.spawn("accept", Box::pin(accept(env.clone(), stop.clone(), listener, tls, plaintext, connections)));
-    context.peers().spawn_until_stop("withdrawals", Box::pin(service.withdrawals.clone().run(context.clone())));
+    let withdrawals =
+        service.withdrawals.clone().run(service.router.cluster_view().clone(), service.rules_lease.clone());
+    service.network.peers.spawn_until_stop("withdrawals", Box::pin(withdrawals));
     let gate = Arc::new(PeerGate::new(service));
     let peers = PeerServer::from_arc(Arc::clone(&gate))
         .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
     let admin = AdminServer::new(admin);
-    let backups = BackupsServer::new(super::backups::Service::new(context.clone()))
-        .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
+    let backups = BackupsServer::new(backups).max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
     tonic::transport::Server::builder()
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)
@@ -106,25 +110,23 @@ fn viewer(caller: &Caller) -> Viewer {
 
 #[derive(Clone)]
 pub(crate) struct Service {
-    context: ClusterContext,
-    messages: Messages,
-    rate_limiters: RateLimiters,
-    topology: TopologyPublisher,
-    withdrawals: Withdrawals,
+    pub(crate) sidecar: Arc<LocalSidecar>,
+    pub(crate) host: Arc<ReplicaHost>,
+    pub(crate) network: Arc<PeerNetwork>,
+    pub(crate) router: Router,
+    pub(crate) rules_lease: Arc<RulesLease>,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) diagnosis: Arc<Diagnosis>,
+    pub(crate) sent_views: Arc<SentViews>,
+    pub(crate) messages: Messages,
+    pub(crate) rate_limiters: RateLimiters,
+    pub(crate) topology: TopologyPublisher,
+    pub(crate) withdrawals: Withdrawals,
 }
 
 impl Service {
-    pub(crate) fn new(
-        context: ClusterContext,
-        messages: Messages,
-        rate_limiters: RateLimiters,
-        topology: TopologyPublisher,
-    ) -> Self {
-        Self { context, messages, rate_limiters, topology, withdrawals: Withdrawals::default() }
-    }
-
     fn rights<'a>(&'a self, caller: &'a Caller) -> Rights<'a> {
-        Rights::new(&self.context, caller)
+        Rights::new(&self.authorizer, caller)
     }
 
     /// Authorizes an action in the partition that a request names.
@@ -157,11 +159,18 @@ impl Service {
         generation: Option<u64>,
     ) -> Result<(PartitionId, Partition), ProposeError> {
         let id = from_wire(partition)?;
-        self.context.serving()?;
-        let leader = || self.context.cluster_view().leader(&id).map(|leading| leading.member);
-        let local = self.context.router().replica_of(&id, generation);
+        self.sidecar.serving()?;
+        let leader = || self.router.cluster_view().leader(&id).map(|leading| leading.member);
+        let local = self.router.replica_of(&id, generation);
         let local = local.ok_or_else(|| ProposeError::NotLeader(leader()))?;
         Ok((id, local))
+    }
+
+    /// Returns whether a sidecar of this name has an address that peers dial.
+    fn has_address(&self, member: &MemberName) -> bool {
+        let declared = self.sidecar.config.members.get(member).is_some_and(|member| member.address.is_some());
+        let view = self.router.cluster_view().view();
+        declared || view.is_ok_and(|view| view.registry.members.get(member).is_some_and(|it| !it.address.is_empty()))
     }
 
     /// Returns the replica that a replication message addresses, after checking the identities of both ends.
@@ -172,7 +181,7 @@ impl Service {
         to_node: u64,
     ) -> Result<Partition, String> {
         let opening = opening.ok_or_else(|| "a link begins with its opening".to_owned())?;
-        let own = self.context.peers().sender();
+        let own = self.network.peers.sender();
         own.wire.negotiate(WireVersions::advertised(opening.version, opening.newest), "the sender")?;
         if to_node != own.node {
             return Err(format!("this is identity {:016x}, not {to_node:016x}", own.node));
@@ -187,7 +196,7 @@ impl Service {
             ));
         }
         let id = from_wire(partition).map_err(|rejection| rejection.message)?;
-        self.context.partitions().get(&id).ok_or_else(|| format!("no replica of partition {id} here"))
+        self.host.partitions.get(&id).ok_or_else(|| format!("no replica of partition {id} here"))
     }
 
     async fn deliver_message(&self, mut message: peer::Message) -> peer::Messaged {
@@ -238,11 +247,10 @@ impl Service {
         let check = ProposalCheck { caller: by, rights: self.rights(by).in_group(&id.group), local: &local };
         let refused = check.take_refused(&mut request.bodies, timeout).await?;
         if !by.roles.member {
-            cluster::tenancy::identify_registrations(&self.context, by.identity(), &mut request)?;
+            self.rules_lease.identify_registrations(by.identity(), &mut request)?;
         }
 
-        let span =
-            self.context.router().tracer().forwarded("propose", &request.span_contexts, &id, request.bodies.len());
+        let span = self.router.tracer().forwarded("propose", &request.span_contexts, &id, request.bodies.len());
         let proposed = local.propose_all(request.bodies, timeout).await;
         span.finish(proposed.as_slice());
         Ok(with_refused(proposed, refused))
@@ -271,7 +279,8 @@ impl Service {
         let fence = command::decode("fence", &fence).map_err(|error| invalid("fence", error))?;
         let request = PermitRequest::new(permits, limit, period_ms)?.fenced(fence).waiting(wait_ms);
 
-        let withdrawal = self.withdrawals.wait(&self.context, by, Action::TakePermits, address.partition.group.clone());
+        let withdrawal =
+            self.withdrawals.wait(&self.authorizer, by, Action::TakePermits, address.partition.group.clone());
         tokio::select! {
             biased;
             taken = self.rate_limiters.take_here(&address, generation, &request, waited_ms) => taken,
@@ -307,7 +316,7 @@ impl LinkHandler for Service {
                 if is_on(Mutant::HideDeadPartition)
                     && let Some(opening) = opening
                 {
-                    let all = self.context.partitions().all().into_iter();
+                    let all = self.host.partitions.all().into_iter();
                     all.for_each(|(_, partition)| partition.note_peer_alive(NodeId(opening.from_node)));
                 }
                 let answer = match self.addressed_replica(opening, partition, to_node) {
@@ -323,7 +332,7 @@ impl LinkHandler for Service {
             }
             // Its retry may have been answered with a rejection that is not stored, such as `lock_held`.
             Body::Propose(request)
-                if opening.is_some_and(|it| it.dialled != 0 && !self.context.peers().write_order().admits(by, it)) =>
+                if opening.is_some_and(|it| it.dialled != 0 && !self.network.peers.write_order().admits(by, it)) =>
             {
                 let send_again =
                     peer::Proposed { result: Some(peer::proposed::Result::NotLeader(not_leader(None))), revision: 0 };
@@ -338,7 +347,7 @@ impl LinkHandler for Service {
             }
             Body::Query(request) => Some(Body::Queried(Box::pin(self.query_here(by, request)).await)),
             Body::KeepAlive(request) => Some(Body::KeptAlive(self.keep_alive_all(by, request).await)),
-            Body::Message(_) if opening.is_some_and(|opening| !self.context.peers().order().admits(by, opening)) => {
+            Body::Message(_) if opening.is_some_and(|opening| !self.network.peers.order().admits(by, opening)) => {
                 let why = "a later message overtook this one when the route changed, nothing was delivered";
                 Some(Body::Messaged(not_delivered(&Rejection::new(ErrorCode::MemberUnreachable, why))))
             }
@@ -368,19 +377,19 @@ impl LinkHandler for Service {
 
     /// Returns whether the link's other end is a member that passed the identity check.
     fn is_admitted(&self, opening: &Opening) -> bool {
-        self.context.peer_monitor().is_mutually_accepted(opening.from_node, opening.from_run)
+        self.network.peer_monitor.is_mutually_accepted(opening.from_node, opening.from_run)
     }
 
     fn fork(&self) -> Fork {
-        self.context.peers().fork().clone()
+        self.network.peers.fork().clone()
     }
 
     fn spawn(&self, name: &'static str, task: BoxFuture) {
-        self.context.env().spawn.spawn(name, task);
+        self.sidecar.env.spawn.spawn(name, task);
     }
 
     fn stopping(&self) -> CancellationToken {
-        self.context.stopping()
+        self.sidecar.stopping()
     }
 }
 
@@ -416,19 +425,20 @@ impl Peer for PeerGate {
             from.node_id = 0;
         }
         let member = hello.from.as_ref().filter(|_| !hello.relayed).map(|from| MemberName(from.member.clone()));
-        let answer = service.context.peer_monitor().handle_hello(hello, Some(caller.open)).await;
+        let answer = service.network.peer_monitor.handle_hello(hello, Some(caller.open)).await;
         if let (Some(member), Some(at), true) = (member, caller.from, answer.refused.is_empty()) {
-            service.context.peers().record_seen_address(&member, at);
+            service.network.peers.record_seen_address(&member, at);
         }
         Ok(Response::new(answer))
     }
 
     async fn propose_formation(&self, request: Request<peer::Formation>) -> RpcResult<peer::FormationResponse> {
         let (service, _) = self.admit(&request, Action::Replicate)?;
-        let refused = match cluster::bootstrap::accept_formation(&service.context, request.into_inner()) {
-            Ok(()) => String::new(),
-            Err(rejection) => rejection.message,
-        };
+        let refused =
+            match cluster::bootstrap::accept_formation(&service.sidecar, &service.network, request.into_inner()) {
+                Ok(()) => String::new(),
+                Err(rejection) => rejection.message,
+            };
         Ok(Response::new(peer::FormationResponse { refused }))
     }
 
@@ -436,7 +446,7 @@ impl Peer for PeerGate {
         let (service, _) = self.admit(&request, Action::Replicate)?;
         let peer::DescribeReplicaRequest { partition, generation } = request.into_inner();
         let id = from_wire(partition).map_err(|it| Status::invalid_argument(it.message))?;
-        Ok(Response::new(cluster::copies::describe_replica(&service.context, &id, generation)?))
+        Ok(Response::new(cluster::copies::describe_replica(&service.sidecar, &id, generation)?))
     }
 
     async fn take_permits(&self, request: Request<peer::TakePermitsRequest>) -> RpcResult<peer::TakePermitsResponse> {
@@ -461,21 +471,23 @@ impl Peer for PeerGate {
     ) -> RpcResult<peer::ReportPredecessorResponse> {
         let (service, caller) = self.admit(&request, Action::ReportPredecessor)?;
         let known = request.into_inner().generation;
-        cluster::predecessor::succeed(&service.context, &viewer(&caller), known).await.map_err(to_status)?;
+        cluster::predecessor::succeed(&service.sidecar, &service.network, &service.router, &viewer(&caller), known)
+            .await
+            .map_err(to_status)?;
         Ok(Response::new(peer::ReportPredecessorResponse {}))
     }
 
     async fn ping(&self, request: Request<peer::PingRequest>) -> RpcResult<peer::PingResponse> {
         let (service, _) = self.admit(&request, Action::Connect)?;
-        let can_relay = service.context.peers().relay_address(&MemberName(request.into_inner().relay_to)).is_some();
-        Ok(Response::new(peer::PingResponse { member: service.context.config().local.name.to_string(), can_relay }))
+        let can_relay = service.network.peers.relay_address(&MemberName(request.into_inner().relay_to)).is_some();
+        Ok(Response::new(peer::PingResponse { member: service.sidecar.config.local.name.to_string(), can_relay }))
     }
 
     type TunnelStream = BoxStream<'static, Result<peer::TunnelChunk, Status>>;
 
     async fn tunnel(&self, call: Request<Streaming<peer::TunnelChunk>>) -> RpcResult<Self::TunnelStream> {
         let (service, _) = self.admit(&call, Action::Connect)?;
-        Ok(Response::new(tunnel::serve(service.context.peers(), call.into_inner()).await?.map(Ok).boxed()))
+        Ok(Response::new(tunnel::serve(&service.network.peers, call.into_inner()).await?.map(Ok).boxed()))
     }
 
     type SnapshotStream = BoxStream<'static, Result<peer::RaftAnswer, Status>>;
@@ -509,7 +521,14 @@ impl Peer for PeerGate {
 
     async fn directory(&self, request: Request<peer::RegistryRequest>) -> RpcResult<peer::RegistryResponse> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
-        cluster::directory::serve(&service.context, &viewer(&caller), request.into_inner()).map(Response::new)
+        cluster::directory::serve(
+            service.router.cluster_view(),
+            &service.rules_lease,
+            &service.sent_views,
+            &viewer(&caller),
+            request.into_inner(),
+        )
+        .map(Response::new)
     }
 
     type SubscribeStream = BoxStream<'static, Result<peer::Topology, Status>>;
@@ -517,14 +536,14 @@ impl Peer for PeerGate {
     async fn subscribe(&self, request: Request<peer::SubscribeRequest>) -> RpcResult<Self::SubscribeStream> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
         service.require_own_name(&caller, &request.get_ref().member)?;
-        let topologies = service.topology.subscribe(&service.context, viewer(&caller), request.into_inner())?;
-        Ok(Response::new(topologies.take_until(service.context.stopping().cancelled_owned()).map(Ok).boxed()))
+        let topologies = service.topology.subscribe(&service.rules_lease, viewer(&caller), request.into_inner())?;
+        Ok(Response::new(topologies.take_until(service.sidecar.stopping().cancelled_owned()).map(Ok).boxed()))
     }
 
     async fn list_clients(&self, request: Request<peer::ListClientsRequest>) -> RpcResult<peer::ListClientsResponse> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
         Ok(Response::new(peer::ListClientsResponse {
-            clients: cluster::remote_status::clients(&service.context, &viewer(&caller)),
+            clients: cluster::remote_status::clients(&service.network, &service.rules_lease, &viewer(&caller)),
         }))
     }
 
@@ -534,7 +553,14 @@ impl Peer for PeerGate {
     ) -> RpcResult<peer::ListReplicasResponse> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
         Ok(Response::new(peer::ListReplicasResponse {
-            replicas: cluster::remote_status::replicas(&service.context, &viewer(&caller)),
+            replicas: cluster::remote_status::replicas(
+                &service.sidecar,
+                &service.host,
+                service.router.cluster_view(),
+                &service.rules_lease,
+                &service.diagnosis,
+                &viewer(&caller),
+            ),
         }))
     }
 }

@@ -1,6 +1,6 @@
 //! Checks the callers of the peer port against the [table of rights](coterie_core::rights).
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use coterie_core::registry::Exclusion;
 use coterie_core::rights::{self, Action, Right};
@@ -9,14 +9,23 @@ use coterie_core::{ErrorCode, PartitionGroupName, Rejection};
 use coterie_mutants::{Mutant, is_on};
 
 use crate::base::audit::AuditedCall;
+use crate::base::partitions::Partitions;
 use crate::base::rejections::invalid;
-use crate::cluster;
-use crate::cluster::context::ClusterContext;
+use crate::cluster::tenancy::RulesLease;
+use crate::routing::router::Router;
 use crate::transport::connection::Caller;
+
+/// What the rights of callers are checked against.
+pub(crate) struct Authorizer {
+    pub(crate) rules_lease: Arc<RulesLease>,
+    pub(crate) partitions: Partitions,
+    /// Has the audit log.
+    pub(crate) router: Router,
+}
 
 /// What a caller may do, for the time of one call.
 pub(super) struct Rights<'a> {
-    context: &'a ClusterContext,
+    authorizer: &'a Authorizer,
     caller: &'a Caller,
     group: Option<&'a PartitionGroupName>,
     /// The caller's access to `group`. A whole batch costs one lookup.
@@ -25,13 +34,13 @@ pub(super) struct Rights<'a> {
 
 impl<'a> Rights<'a> {
     /// Returns the rights outside any partition group.
-    pub(super) fn new(context: &'a ClusterContext, caller: &'a Caller) -> Self {
-        Self { context, caller, group: None, access: OnceLock::new() }
+    pub(super) fn new(authorizer: &'a Authorizer, caller: &'a Caller) -> Self {
+        Self { authorizer, caller, group: None, access: OnceLock::new() }
     }
 
     /// Returns the same caller's rights in a partition group.
     pub(super) fn in_group(&self, group: &'a PartitionGroupName) -> Self {
-        Self { group: Some(group), ..Self::new(self.context, self.caller) }
+        Self { group: Some(group), ..Self::new(self.authorizer, self.caller) }
     }
 
     /// Checks an action, and writes its audit line if it has one. `target` names its primitive.
@@ -40,7 +49,7 @@ impl<'a> Rights<'a> {
 
         let is_denied = checked.as_ref().is_err_and(|rejection| rejection.code == ErrorCode::Forbidden);
         if is_denied || (checked.is_ok() && action.is_destructive()) {
-            self.context.router().audit_log().record(&AuditedCall {
+            self.authorizer.router.audit_log().record(&AuditedCall {
                 sidecar: self.caller.sidecar(),
                 identity: self.caller.identity(),
                 from: self.caller.from,
@@ -87,7 +96,7 @@ impl<'a> Rights<'a> {
     }
 
     fn look_up(&self, group: &PartitionGroupName) -> Result<Result<Access, Exclusion>, Rejection> {
-        let view = cluster::tenancy::current_view(self.context)?;
+        let view = self.authorizer.rules_lease.current_view()?;
         let registry = &view.registry;
 
         // The management group holds no primitive, and its log is shared by all tenants.
@@ -97,7 +106,7 @@ impl<'a> Rights<'a> {
 
         // A new group may have rules that this view lacks, and the replicas of a deleted one outlast its rules.
         let is_unknown = !group.is_system() && !registry.partition_groups.contains_key(group);
-        let has_replica = || self.context.partitions().all().iter().any(|(id, _)| id.group == *group);
+        let has_replica = || self.authorizer.partitions.all().iter().any(|(id, _)| id.group == *group);
         if is_unknown && (registry.has_rules() || has_replica()) {
             let message = format!("partition group {group} is not formed, or was just deleted");
             return Err(Rejection::new(ErrorCode::NoQuorum, message));

@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Query, Request};
 use coterie_core::config::Security;
+use coterie_sidecar_backend::node::BackendNode;
 
-use crate::cluster::context::ClusterContext;
+use crate::cluster::parts::LocalSidecar;
 use crate::services::api::token::Token;
 
 /// What a scrape must present.
@@ -25,18 +26,18 @@ pub(crate) struct MetricsAccess {
 
 impl MetricsAccess {
     /// Takes `metrics_token` if there is one. The API token is no default on Kubernetes, where tenants may have the same.
-    pub(crate) fn new(context: &ClusterContext, metrics_token: Option<&str>, api_token: Option<&str>) -> Self {
-        let token = metrics_token.map(Token::new).or_else(|| match &context.config().security {
-            Security::Issued(_) => context.metrics_token().map(Token::new),
+    pub(crate) fn new(sidecar: &LocalSidecar, metrics_token: Option<&str>, api_token: Option<&str>) -> Self {
+        let token = metrics_token.map(Token::new).or_else(|| match &sidecar.config.security {
+            Security::Issued(_) => sidecar.metrics_token().map(Token::new),
             _ => api_token.map(Token::new),
         });
         Self { token, has_api_token: api_token.is_some() }
     }
 
     /// Returns whether the answer to a scrape must leave out names.
-    pub(super) fn withholds_names(&self, context: &ClusterContext, request: &Request) -> bool {
-        let has_rules = || context.cluster_view().view().is_ok_and(|view| view.registry.has_rules());
-        !context.is_client() && (self.has_api_token || has_rules()) && !self.is_presented(request)
+    pub(super) fn withholds_names(&self, node: &BackendNode, request: &Request) -> bool {
+        let has_rules = || node.router().cluster_view().view().is_ok_and(|view| view.registry.has_rules());
+        !node.sidecar().is_client() && (self.has_api_token || has_rules()) && !self.is_presented(request)
     }
 
     /// Prometheus can set a parameter for each target, but a header only for all of them.

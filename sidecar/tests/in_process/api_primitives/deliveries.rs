@@ -13,7 +13,7 @@ async fn a_sidecar_without_a_replica_is_sent_only_the_tasks_of_its_own_consumers
     let sidecar = start().await;
     let (group, queue) = (|| "crew".to_owned(), || "mail".to_owned());
     sidecar.groups().await.create(v1::CreateGroupRequest { group: group(), ..Default::default() }).await.unwrap();
-    let address = sidecar.node.context().config().local.address.clone().unwrap();
+    let address = sidecar.node.sidecar().config.local.address.clone().unwrap();
     let mut member = PeerClient::connect(format!("http://{address}")).await.unwrap();
     let mut watches = Vec::new();
     for (watcher, gets_task) in [("one", true), ("another", false)] {

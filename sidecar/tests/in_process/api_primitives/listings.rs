@@ -25,7 +25,7 @@ async fn pages_have_every_name_once_across_partitions_and_partition_groups() {
     let sidecar = start().await;
     let first = sidecar
         .node
-        .context()
+        .router()
         .cluster_view()
         .view()
         .unwrap()

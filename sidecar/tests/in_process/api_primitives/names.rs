@@ -16,7 +16,7 @@ use crate::common::begin_client;
 const DECOMPOSED: &str = "u\u{308}";
 
 fn partition_of(sidecar: &Sidecar, kind: PrimitiveKind, name: &str) -> PartitionId {
-    sidecar.node.context().router().locate(None, &Primitive { kind, name: name.into() }).unwrap().partition
+    sidecar.node.router().locate(None, &Primitive { kind, name: name.into() }).unwrap().partition
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,8 +62,7 @@ async fn stored_names_stay_reachable_and_the_status_lists_them() {
         )
         .await;
     }
-    let (router, deadline) =
-        (sidecar.node.context().router(), Deadline::after_ms(sidecar.node.context().env(), 20_000));
+    let (router, deadline) = (sidecar.node.router(), Deadline::after_ms(&sidecar.node.sidecar().env, 20_000));
     let task = Submission {
         to: Addressee::Anyone,
         value: "".into(),

@@ -43,7 +43,7 @@ async fn observe(host_run: HostRun) {
             tokio::spawn(inspector::inspect(host_run.clone()));
         }
 
-        for (id, partition) in host_run.node.context().partitions().all() {
+        for (id, partition) in host_run.node.host().partitions.all() {
             let leadership = partition.leadership().borrow().clone();
             let revision = partition.with_machine(|machine| machine.revision().0);
             if leadership.leading {

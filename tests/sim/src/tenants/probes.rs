@@ -105,7 +105,7 @@ pub(super) async fn run(HostRun { host, number, seed, history, .. }: HostRun) {
 pub(super) async fn search_replicas(HostRun { host, node, history, .. }: HostRun) {
     loop {
         tokio::time::sleep(SEARCH_INTERVAL).await;
-        for (id, partition) in node.context().partitions().all() {
+        for (id, partition) in node.host().partitions.all() {
             let is_management = id.group.is_system();
             let found =
                 partition.with_machine(|machine| find_effect(machine, is_management, &history.observations().rights));

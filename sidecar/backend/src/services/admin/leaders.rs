@@ -8,22 +8,25 @@ use coterie_proto::admin::Leader;
 use futures_util::Stream;
 use futures_util::stream::unfold;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use crate::base::limits;
-use crate::cluster::context::ClusterContext;
+use crate::routing::router::Router;
 use crate::routing::watch::{Watch, WatchUpdate};
 
 /// Streams the current leader and every change, until the process stops. A group that does not exist has no leader.
 pub(super) fn watch(
-    context: ClusterContext,
+    router: Router,
+    stopping: CancellationToken,
     group: &str,
     partition_group: &str,
 ) -> Result<impl Stream<Item = Leader> + use<>, Rejection> {
     validate::name("group", group)?;
     let group = GroupName::from(group);
-    let partition = context.router().locate(Some(partition_group), &(&group).into())?.partition;
+    let partition = router.locate(Some(partition_group), &(&group).into())?.partition;
     let watching = LeaderWatch {
-        context,
+        router,
+        stopping,
         partition_group: partition_group.to_owned(),
         partition,
         group,
@@ -31,7 +34,7 @@ pub(super) fn watch(
         last_sent: None,
     };
     Ok(unfold(watching, |mut watching| async move {
-        let stop = watching.context.stopping();
+        let stop = watching.stopping.clone();
         let next = tokio::select! {
             next = watching.next() => next,
             () = stop.cancelled() => return None,
@@ -41,7 +44,8 @@ pub(super) fn watch(
 }
 
 struct LeaderWatch {
-    context: ClusterContext,
+    router: Router,
+    stopping: CancellationToken,
     /// As requested; empty for the default, which may change.
     partition_group: String,
     partition: PartitionId,
@@ -53,14 +57,14 @@ struct LeaderWatch {
 impl LeaderWatch {
     async fn next(&mut self) -> Leader {
         loop {
-            let default = self.context.cluster_view().view().ok().and_then(|view| view.registry.default_group.clone());
-            if let Ok(location) = self.context.router().locate(Some(&self.partition_group), &(&self.group).into())
+            let default = self.router.cluster_view().view().ok().and_then(|view| view.registry.default_group.clone());
+            if let Ok(location) = self.router.locate(Some(&self.partition_group), &(&self.group).into())
                 && location.partition != self.partition
             {
                 (self.partition, self.watch) = (location.partition, None);
             }
             // Read from the partition's leader after each event, because the watched replica may lag.
-            let read = self.context.router().read_group(&self.partition, &self.group).await;
+            let read = self.router.read_group(&self.partition, &self.group).await;
             let is_known = matches!(read, Ok(Some(_)));
             if let Ok(view) = read {
                 let leader = view.as_ref().map(leader_of).unwrap_or_default();
@@ -69,7 +73,7 @@ impl LeaderWatch {
                     return leader;
                 }
             }
-            let cluster_view = self.context.cluster_view().clone();
+            let cluster_view = self.router.cluster_view().clone();
             let is_changed = is_known
                 && tokio::select! {
                     is_changed = self.changed() => is_changed,
@@ -85,8 +89,7 @@ impl LeaderWatch {
     /// Waits for an event that may change the leader. Returns false if the watch fails.
     async fn changed(&mut self) -> bool {
         if self.watch.is_none() {
-            let watch =
-                self.context.router().watch(&self.partition, &(&self.group).into(), WatchScope::Whole, None).await;
+            let watch = self.router.watch(&self.partition, &(&self.group).into(), WatchScope::Whole, None).await;
             self.watch = watch.ok();
         }
         let Some(watch) = &mut self.watch else { return false };

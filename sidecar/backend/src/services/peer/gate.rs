@@ -24,7 +24,7 @@ impl PeerGate {
     /// Admits a call that concerns no partition group.
     pub(super) fn admit<T>(&self, request: &Request<T>, action: Action) -> Result<(&Service, Caller), Status> {
         let caller = caller(request);
-        Rights::new(&self.0.context, &caller).authorize(action, String::new).map_err(to_status)?;
+        Rights::new(&self.0.authorizer, &caller).authorize(action, String::new).map_err(to_status)?;
         Ok((&self.0, caller))
     }
 

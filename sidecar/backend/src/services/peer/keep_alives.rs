@@ -69,7 +69,7 @@ impl Service {
             return Err(rejection.clone().into());
         }
 
-        let tracker = self.context.session_trackers().get(&id).ok_or(ProposeError::NotLeader(None))?;
+        let tracker = self.host.session_trackers.get(&id).ok_or(ProposeError::NotLeader(None))?;
         let leader = || {
             let leadership = local.leadership().borrow().clone();
             KeepAliveResult::NotLeader(leadership.leader.filter(|_| leadership.has_quorum))

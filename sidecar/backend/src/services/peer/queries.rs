@@ -16,7 +16,6 @@ use tokio::time::Instant;
 use super::{Service, not_leader, with_refused};
 use crate::base::metering::charged;
 use crate::base::rejections::{check_answer_size, no_room};
-use crate::cluster;
 use crate::services::rights::Rights;
 use crate::transport::connection::Caller;
 use crate::transport::link::failures::failure;
@@ -55,7 +54,7 @@ impl Service {
         }
 
         let refused = take_refused_queries(&self.rights(by).in_group(&id.group), &mut queries);
-        let span = self.context.router().tracer().forwarded("read", &request.span_contexts, &id, queries.len());
+        let span = self.router.tracer().forwarded("read", &request.span_contexts, &id, queries.len());
         let (timeout, since) = (Duration::from_millis(request.timeout_ms), Instant::now());
         let bytes_max = request.bytes_max.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
         let read = local.read_all(&queries, kind, timeout, bytes_max).await;
@@ -66,7 +65,7 @@ impl Service {
         for answer in read.answer.iter_mut().filter(|_| !by.roles.member) {
             if let Ok(QueryResult::Registry(registry)) = answer {
                 // The answer is cut down by its own rules, which must be recent.
-                cluster::tenancy::current_view(&self.context)?;
+                self.rules_lease.current_view()?;
                 registry.separate_clients();
                 **registry = registry.shown_to(by.identity()).with_clients_as_members();
             }
@@ -87,7 +86,7 @@ impl Service {
             return Ok(());
         }
 
-        let budget = &self.context.env().budgets.peer_answers;
+        let budget = &self.sidecar.env.budgets.peer_answers;
         check_answer_size(bytes, budget)?;
         Box::pin(tokio::time::timeout(timeout, by.answers.room())).await.map_err(|_| no_room("answers", budget))
     }

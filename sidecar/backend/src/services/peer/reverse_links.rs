@@ -29,17 +29,16 @@ use crate::transport::spread::Spread;
 
 /// Keeps a reverse link open to every reachable member.
 pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
-    let context = &service.context;
-    let mut changes = context.peer_monitor().changes();
+    let mut changes = service.network.peer_monitor.changes();
     let mut is_first = true;
     let (mut known, mut links) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        for member in context.peers().members() {
-            if context.is_up(&member) && known.insert(member.clone()) {
+        for member in service.network.peers.members() {
+            if service.network.is_up(&member) && known.insert(member.clone()) {
                 links.push(keep_open(&service, &open_links, member, is_first));
             }
         }
-        is_first &= context.cluster_view().view().is_err();
+        is_first &= service.router.cluster_view().view().is_err();
         tokio::select! {
             Some(ended) = links.next() => drop(known.remove(&ended)),
             _ = changes.changed() => {}
@@ -49,13 +48,13 @@ pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
 
 /// Reopens the reverse link to one member whenever it ends, for as long as that member is reachable.
 async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberName, is_first: bool) -> MemberName {
-    let (context, mut pause_ms) = (&service.context, limits::BACKOFF_MS_MAX);
-    let spread = context.peers().spread();
+    let mut pause_ms = limits::BACKOFF_MS_MAX;
+    let spread = service.network.peers.spread();
     if !is_first {
         wait_to_reconnect(spread, open_links, spread.slot_after(Duration::ZERO)).await;
     }
 
-    while context.peers().client(&member).is_ok() && context.is_up(&member) {
+    while service.network.peers.client(&member).is_ok() && service.network.is_up(&member) {
         pause_ms = match Box::pin(serve(service, open_links, &member)).await {
             Ok(()) if is_on(Mutant::AbandonReverseLink) => std::future::pending().await,
             Ok(()) => limits::BACKOFF_MS_MAX,
@@ -81,18 +80,17 @@ async fn wait_to_reconnect(spread: &Spread, open_links: &ReverseLinks, slot: Dur
 }
 
 async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName) -> Result<(), String> {
-    let context = &service.context;
     // Members send only application messages over this link, and have checked their senders.
     let (link, answers) = LinkServer::new(service.clone(), Caller::dialled_member());
-    let own = Reached { member: context.config().local.name.to_string() };
+    let own = Reached { member: service.sidecar.config.local.name.to_string() };
     let first = Frame { id: 0, body: Some(Body::Reached(own)) };
     let first = Frames {
-        opening: Some(context.peers().sender().opening()),
+        opening: Some(service.network.peers.sender().opening()),
         frames: vec![first],
-        fork_id: context.peers().fork().wire_id(),
+        fork_id: service.network.peers.fork().wire_id(),
     };
     let answers = stream::once(ready(first)).chain(answers.filter_map(|frames| ready(frames.ok())));
-    let calls = context.peers().open_stream(member, REACH_PATH, answers).await;
+    let calls = service.network.peers.open_stream(member, REACH_PATH, answers).await;
     let _open = open_links.count_link();
     let calls = match calls {
         Ok(calls) => calls,
@@ -103,20 +101,20 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
         }
         Err(status) => return Err(status.message().to_owned()),
     };
-    context.cluster_view().record_connected(member);
+    service.router.cluster_view().record_connected(member);
 
     let (mut serving, mut receivers) = (std::pin::pin!(link.run(calls)), open_links.receivers());
     loop {
         let has_receivers = *receivers.borrow_and_update() > 0;
-        let _listening = has_receivers.then(|| context.peers().listen_to(member));
+        let _listening = has_receivers.then(|| service.network.peers.listen_to(member));
         tokio::select! {
             () = &mut serving => break,
             _ = receivers.changed() => {}
         }
     }
 
-    if context.peers().spread().is_fleet() {
-        context.cluster_view().record_disconnected(member);
+    if service.network.peers.spread().is_fleet() {
+        service.router.cluster_view().record_disconnected(member);
     }
     Ok(())
 }

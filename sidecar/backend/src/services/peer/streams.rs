@@ -75,15 +75,15 @@ async fn reach(gate: &PeerGate, request: Request<Body>) -> Result<Frames, Status
     };
 
     let theirs = WireVersions::advertised(opening.version, opening.newest);
-    service.context.peers().sender().wire.negotiate(theirs, "the caller").map_err(Status::failed_precondition)?;
+    service.network.peers.sender().wire.negotiate(theirs, "the caller").map_err(Status::failed_precondition)?;
     service.require_own_name(&caller, &member)?;
     let member = MemberName(member);
-    if service.context.has_address(&member) {
+    if service.has_address(&member) {
         return Err(Status::permission_denied(format!("{member} is a member that others dial")));
     }
 
     caller.treat_as_client();
-    let calls = service.context.peers().accept_reverse_link(member, opening.from_run, answers);
+    let calls = service.network.peers.accept_reverse_link(member, opening.from_run, answers);
     Ok(calls.map(|frames| Ok(frame(&frames))).boxed())
 }
 
@@ -98,9 +98,9 @@ async fn watch(gate: &PeerGate, request: Request<Body>, meter: Meter) -> Result<
     let (id, local) = service
         .local(wanted.partition.clone(), None)
         .map_err(|_| Status::unavailable("no replica of this partition answers here"))?;
-    let frames = watches::serve(&service.context, &caller, meter, local, wanted)?;
+    let frames = watches::serve(&service.sidecar, &service.network, &service.router, &caller, meter, local, wanted)?;
 
     // The caller opens the watch again, and learns the reason then.
-    let withdrawal = service.withdrawals.wait(&service.context, caller, Action::Watch, id.group);
+    let withdrawal = service.withdrawals.wait(&service.authorizer, caller, Action::Watch, id.group);
     Ok(grpc_streams::coalesce(frames.take_until(withdrawal).boxed()).map(Ok).boxed())
 }

@@ -17,7 +17,8 @@ use crate::base::grpc_streams;
 use crate::base::limits::{OPEN_EIGHTHS_OF_WATCHES, SERVED_WATCH_BYTES};
 use crate::base::metering::{Meter, charged};
 use crate::base::rejections::no_room_to_open;
-use crate::cluster::context::ClusterContext;
+use crate::cluster::parts::{LocalSidecar, PeerNetwork};
+use crate::routing::router::Router;
 use crate::routing::watch::PeerWatchFrame;
 use crate::routing::watch_sources::frames::ItemFrames;
 use crate::routing::watch_sources::replica::{ReplicaUpdate, ReplicaWatch, check_exists};
@@ -25,7 +26,9 @@ use crate::transport::connection::Caller;
 use crate::transport::fork::Fork;
 
 pub(super) fn serve(
-    context: &ClusterContext,
+    sidecar: &LocalSidecar,
+    network: &PeerNetwork,
+    router: &Router,
     caller: &Caller,
     meter: Meter,
     local: Partition,
@@ -37,7 +40,7 @@ pub(super) fn serve(
     if !local.has_caught_up() {
         return Err(Status::unavailable("the replica of this partition has not caught up yet"));
     }
-    let fork = context.peers().fork().clone();
+    let fork = network.peers.fork().clone();
     if !fork.accepts(request.fork_id) {
         return Err(Status::unavailable("this member belongs to another fork of the management group"));
     }
@@ -45,7 +48,7 @@ pub(super) fn serve(
     let primitive = Primitive::parse(&request.key)
         .ok_or_else(|| Status::invalid_argument("the key is not a primitive's kind and name"))?;
     // The watches of other primitives may be those of claims, which would be lost without them.
-    let open = &context.env().budgets.open;
+    let open = &sidecar.env.budgets.open;
     if primitive.kind == PrimitiveKind::Map
         && !caller.watches.has_room()
         && !open.is_below_eighths(OPEN_EIGHTHS_OF_WATCHES)
@@ -61,7 +64,7 @@ pub(super) fn serve(
     };
 
     let scope = scope_of(&request, primitive.kind);
-    let mut watch = context.router().replica_watches().open(&local, &primitive, scope.clone(), after);
+    let mut watch = router.replica_watches().open(&local, &primitive, scope.clone(), after);
     let (items, revision) = watch.drain();
     let served = Box::new(ServedWatch {
         local,
@@ -82,7 +85,7 @@ pub(super) fn serve(
     });
 
     let frames = stream::unfold(served, |mut served| async move { Some((served.next().await?, served)) });
-    Ok(frames.take_until(context.stopping().cancelled_owned()))
+    Ok(frames.take_until(sidecar.stopping().cancelled_owned()))
 }
 
 fn scope_of(request: &peer::WatchRequest, kind: PrimitiveKind) -> WatchScope {
