@@ -3,7 +3,6 @@ package coterie
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"coterie.dev/client/go/internal/wire"
@@ -22,43 +21,19 @@ func (l *Lock) acquire(ctx context.Context, claim lockClaim) (*lockLease, error)
 		if err == nil {
 			return lease, nil
 		}
-		waited = waited || errors.Is(err, ErrLockHeld) || errors.Is(err, ErrUnknown) || isQueueFull(err)
+		waited = waited || errors.Is(err, ErrLockHeld) || errors.Is(err, ErrUnknown)
 		if waited && ctx.Err() != nil {
 			message := "the lock was not granted in time: " + err.Error()
 			return nil, &Error{Code: ErrLockHeld, Message: message, Retry: RetryLater, cause: ctx.Err()}
 		}
 		switch {
 		case errors.Is(err, ErrLockHeld):
-		case isQueueFull(err):
-			backoff.wait(ctx)
-			l.client.overflow.wait(ctx)
 		case errors.Is(err, ErrTokenUnknown), errors.Is(err, Code("session_unknown")), errors.Is(err, errExpired):
 			// The lock request is gone, for example because the sidecar lost its session.
 			backoff.wait(ctx)
 		default:
 			return nil, err
 		}
-	}
-}
-
-// isQueueFull reports whether a lock has no room for another waiter. The text is replicated state, so it is stable.
-func isQueueFull(err error) bool {
-	return errors.Is(err, Code("limit_reached")) && strings.Contains(err.Error(), " waiters, ")
-}
-
-// overflowInterval is about the time in which a busy lock changes hands, and so makes room for one waiter.
-const overflowInterval = 2 * time.Millisecond
-
-// overflowPacer spaces the requests of all waiters that found a lock's queue full, because each request is a write.
-// It has room for one value.
-type overflowPacer chan struct{}
-
-func (p overflowPacer) wait(ctx context.Context) {
-	select {
-	case p <- struct{}{}:
-		sleep(ctx, overflowInterval)
-		<-p
-	case <-ctx.Done():
 	}
 }
 

@@ -50,7 +50,6 @@ type Client struct {
 	work        runningWork // of leaders and shard owners
 	workers     runningWork
 	holders     runningWork // of locks and shares
-	overflow    overflowPacer
 	entryOwner  entryOwner
 
 	ordinaryStream  streamPool // for the calls that count against the in-flight limit
@@ -116,7 +115,6 @@ func Dial(endpoint string) (*Client, error) {
 		endpoint:        endpoint,
 		connection:      connection,
 		version:         version,
-		overflow:        make(overflowPacer, 1),
 		ordinaryStream:  streamPool{connection: connection},
 		priorityStreams: streamPool{connection: connection, grows: true},
 	}

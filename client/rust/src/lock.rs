@@ -236,18 +236,6 @@ impl Lock {
                 }
                 Outcome::Response(Response::Failure(failure), _) => match failure.code.as_str() {
                     "lock_held" => return Ok(None),
-                    // The lock's queue is full. The text is replicated state, so it is stable.
-                    "limit_reached" if failure.message.contains(" waiters, ") => {
-                        let turn = async {
-                            backoff.wait().await;
-                            operations.pace_overflow().await;
-                        };
-                        if tokio::time::timeout(wait.left(Instant::now()), turn).await.is_err() {
-                            return Ok(None);
-                        }
-                        (request, uncertain, failing_since) = (operations.mint().request, None, None);
-                        continue;
-                    }
                     "unknown" => {
                         needs_new_id = false;
                         uncertain = Some(failure.message.clone());

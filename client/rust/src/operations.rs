@@ -24,7 +24,7 @@ use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::result::Response;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -59,8 +59,6 @@ const MESSAGES_KIB_MAX: usize = 8 * 1024;
 const OPERATION_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The limit on lock renewals and releases in flight. It is separate, so that they never wait behind other operations.
 const URGENT_MAX: usize = 64;
-/// About the time in which a busy lock changes hands, and so makes room for one waiter.
-const OVERFLOW_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A client's shared stream. Cheap to clone; the stream closes when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -78,7 +76,6 @@ struct Inner {
     settle_bytes: Arc<Semaphore>,
     messages: Arc<Semaphore>,
     message_bytes: Arc<Semaphore>,
-    overflow: Mutex<()>,
     runtime: Handle,
     _driver: AbortOnDropHandle<()>,
 }
@@ -168,7 +165,6 @@ impl Operations {
             settle_bytes: Arc::new(Semaphore::new(SETTLES_KIB_MAX)),
             messages: Arc::new(Semaphore::new(MESSAGES_MAX)),
             message_bytes: Arc::new(Semaphore::new(MESSAGES_KIB_MAX)),
-            overflow: Mutex::new(()),
             runtime: Handle::current(),
             _driver: AbortOnDropHandle::new(driver),
         }))
@@ -187,12 +183,6 @@ impl Operations {
     /// Returns why the last attempt to open a stream failed; `None` if it succeeded.
     pub(crate) fn unreachable(&self) -> Option<Error> {
         self.0.shared.unreachable()
-    }
-
-    /// Spaces the requests of all waiters that found a lock's queue full, because each request is a write.
-    pub(crate) async fn pace_overflow(&self) {
-        let _turn = self.0.overflow.lock().await;
-        tokio::time::sleep(OVERFLOW_INTERVAL).await;
     }
 
     /// Spawns a background task. Also works outside the runtime, for example in `Drop`.

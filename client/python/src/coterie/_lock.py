@@ -20,7 +20,7 @@ from coterie._http2 import Call
 from coterie._lease import Lease, LockGuard, Share
 from coterie._operations import Operation
 from coterie._request_id import RequestId, WriteId, WriteIdentity
-from coterie._retry import CALL_BACKOFF, RetryPolicy, pauses
+from coterie._retry import CALL_BACKOFF
 from coterie._traces import create_untraced_task
 from coterie._types import Consistency, Replication, Token, milliseconds, replication_from_wire
 from coterie.v1 import coterie_pb2 as v1
@@ -29,8 +29,6 @@ TTL_DEFAULT = 5.0
 """The default time to live of a lease, in seconds."""
 WAIT_OVERRUN_SHARE = 0.2
 """The share of the client's timeout that a connected sidecar gets beyond a limited wait, to report its outcome."""
-FULL_QUEUE_BACKOFF = RetryPolicy(first_pause=0.25, longest_pause=4.0, jitter=0.5)
-"""The pauses of a request for which the lock's queue has no room. They are long, because each attempt is a write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +173,7 @@ class Acquisition[G: Lease](ABC):
             work.leave(user)
 
     async def _acquire(self, until: float, overrun: float, ttl: float) -> G:
-        own, is_first, backoff = self.lock.request, True, pauses(FULL_QUEUE_BACKOFF)
+        own, is_first = self.lock.request, True
         while True:
             try:
                 return await self._request(own, until, overrun, ttl)
@@ -183,13 +181,9 @@ class Acquisition[G: Lease](ABC):
                 # After the last three codes, the lock request has ended with the connection or the sidecar's session.
                 is_retryable = error.code in ("lock_held", "token_unknown", "session_unknown", "expired")
                 has_time = now() < until or (is_first and error.code == "token_unknown")
-                if _is_queue_full(error):
-                    if not has_time:
-                        raise Error("lock_held", error.message, "later") from None
-                    await asyncio.sleep(min(next(backoff), until - now()))
-                elif not (is_retryable and has_time):
+                if not (is_retryable and has_time):
                     raise
-                elif error.code != "lock_held":
+                if error.code != "lock_held":
                     await asyncio.sleep(CALL_BACKOFF.longest_pause)
             own, is_first = None, False
 
@@ -206,7 +200,7 @@ class Acquisition[G: Lease](ABC):
                 return await self._attempt(write.ids, until, overrun, ttl, within)
             except Error as error:
                 # This outcome is final, even after an attempt with an unknown one.
-                if error.code == "lock_held" or _is_queue_full(error):
+                if error.code == "lock_held":
                     return error
                 if error.code == "unreachable" and now() >= connect_by:
                     return error
@@ -305,11 +299,6 @@ async def _cancelled_on_loss(guard: Lease) -> AsyncIterator[None]:
 
     if limit.expired():
         raise guard._loss_error()
-
-
-def _is_queue_full(error: Error) -> bool:
-    """Other limits have the same code, and waiting does not end them. The text is part of the replicated state."""
-    return error.code == "limit_reached" and " waiters, " in error.message
 
 
 def lock_from_wire(lock: v1.Lock) -> LockInfo:

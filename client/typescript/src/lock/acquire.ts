@@ -2,7 +2,7 @@ import { type CallOptions, checkNumber, checkOptions, invalid } from "../argumen
 import { CoterieError, hasCode, ignore } from "../errors";
 import type { AcquireRequestInput, AcquireResponse } from "../generated/messages";
 import { Locks } from "../generated/methods";
-import { CALL_BACKOFF, STREAM_BACKOFF, WAIT_MS_MAX } from "../retry";
+import { CALL_BACKOFF, WAIT_MS_MAX } from "../retry";
 import { now } from "../runtime";
 import type { Call } from "../transport/call";
 import { type Connection, fitsStream, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
@@ -42,13 +42,6 @@ export async function acquire(connection: Connection, lock: LockRequest, options
     try {
       return await validGrant(connection, request, until, signal);
     } catch (error) {
-      // The lock's queue is full, so this request waits here.
-      if (hasCode(error, "limit_reached") && error.message.includes(" waiters")) {
-        if (now() >= until) throw new CoterieError("lock_held", error.message, "later");
-        await connection.pause(Math.min(STREAM_BACKOFF.pauseMs(attempt), until - now()), signal);
-        continue;
-      }
-
       // After the last three codes, the request has ended with its connection or with the sidecar's session.
       if (!hasCode(error, "lock_held", "token_unknown", "session_unknown", "expired")) throw error;
       if (now() >= until && !(attempt === 1 && error.code === "token_unknown")) throw error;

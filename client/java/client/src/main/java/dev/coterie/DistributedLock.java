@@ -18,7 +18,6 @@ import java.util.concurrent.CompletableFuture;
 public final class DistributedLock {
   final Caller caller;
   final String partitionGroup;
-  final LockOverflow overflow;
   final LockClaim<LockGuard> whole = new LockClaim<>(this, 0, 0, LockGuard::new);
   private final Handles handles;
   private final String name;
@@ -30,7 +29,6 @@ public final class DistributedLock {
     this.handles = handles;
     this.name = name;
     this.partitionGroup = partitionGroup;
-    overflow = new LockOverflow(caller.loop);
   }
 
   static DistributedLock of(Caller caller, Handles handles, String name, String partitionGroup) {

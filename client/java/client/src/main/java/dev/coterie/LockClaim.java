@@ -17,9 +17,8 @@ record LockClaim<L extends Lease>(
     Thread holder = Thread.currentThread();
     Predicate<Throwable> retries = error -> isRequestGone(error) || Errors.hasCode(error, "lock_held");
     long waitMs = Arguments.DURATION_MAX.toMillis();
-    return caller.grant(Route.ACQUIRE, lock.name(), scope -> caller.loop.repeat(scope, retries,
-        () -> lock.overflow.send(scope, Deadline.now().plus(waitMs), () -> request(scope, holder, waitMs, 0, null))),
-        Lease::giveBack);
+    return caller.grant(Route.ACQUIRE, lock.name(),
+        scope -> caller.loop.repeat(scope, retries, () -> request(scope, holder, waitMs, 0, null)), Lease::giveBack);
   }
 
   CompletableFuture<Optional<L>> tryAcquire(Duration wait) {
@@ -40,8 +39,7 @@ record LockClaim<L extends Lease>(
 
       Supplier<CompletableFuture<L>> attempt = () -> request(scope, holder, Math.min(waitMs, waitEnd.remainingMs()),
           Math.max(1, callEnd.remainingMs()), awaitsSidecar ? null : waitEnd);
-      return Futures.emptyOn(
-          "lock_held", caller.loop.repeat(scope, retries, () -> lock.overflow.send(scope, waitEnd, attempt)));
+      return Futures.emptyOn("lock_held", caller.loop.repeat(scope, retries, attempt));
     }, granted -> granted.ifPresent(Lease::giveBack));
   }
 
