@@ -100,11 +100,7 @@ async fn show(group: &Group, format: Format) -> anyhow::Result<()> {
         }
         read => read?,
     };
-    let terms = match group.terms().await {
-        // The cluster or the sidecar is older.
-        Err(error) if matches!(error.code(), "not_in_this_version" | "not_found") => Vec::new(),
-        terms => terms?,
-    };
+    let terms = group.terms().await?;
 
     let mut json = json::group(&info);
     json["terms"] = terms.iter().map(json::term).collect();

@@ -55,7 +55,7 @@ pub async fn groups(client: &Client, args: Args, format: Format) -> anyhow::Resu
     Ok(format.result(table.trim_fmt(), &Value::Null)?)
 }
 
-/// Reads the failing shards of each group. `None`: they cannot be read, as from an older cluster.
+/// Reads the failing shards of each group. `None`: they cannot be read.
 pub(crate) async fn shard_failures(client: &Client, groups: &[GroupInfo]) -> Vec<Option<Vec<ShardFailure>>> {
     let reads = stream::iter(groups).map(async |info| {
         let group = client.group(&info.name).in_partition_group(&info.partition_group);

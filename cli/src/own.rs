@@ -18,7 +18,7 @@ use crate::output::log;
 use crate::{fence, parse};
 
 /// For how long the work fails at once after its command was stopped. It covers the failures after which a sidecar gives a
-/// shard up, and it ends because an older sidecar never does.
+/// shard up.
 const STOPPED_FAILS_FOR: Duration = Duration::from_secs(10);
 
 pub(crate) const HELP: &str = "\

@@ -159,7 +159,10 @@ impl StreamState {
         state.unreachable = unreachable;
         // The operations that these cancellations refer to ended with the stream.
         state.queue.retain(|_, queued| !matches!(queued.operation.request, Some(Request::Cancel(_))));
-        for (_, pending) in state.pending.extract_if(.., |_, pending| pending.sent) {
+        if rejection.is_some() {
+            state.queue.clear();
+        }
+        for (_, pending) in state.pending.extract_if(.., |_, pending| pending.sent || rejection.is_some()) {
             let rejected = rejection.clone().map(|failure| (Response::Failure(failure), 0));
             let _ = pending.sender.send(rejected.ok_or_else(|| StreamBroken(reason.to_owned())));
         }

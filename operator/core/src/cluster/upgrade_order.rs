@@ -112,7 +112,7 @@ fn obstacle(
         Some("spec.hibernated is true".to_owned())
     } else if let Some(open) = condition::find(&status.conditions, ConditionType::PortsOpen).filter(|_| !is_way_back) {
         Some(open.message.clone())
-    } else if upgrade::is_too_old(status) && !settings.is_sidecar_pinned {
+    } else if upgrade::is_too_old(status) && !settings.is_sidecar_pinned && !is_way_back {
         Some(format!("its machine version is below {OLDEST_SERVED}; {STEP_FROM_OLDER}, with spec.sidecar.image"))
     } else if let Some(active) = upgrade::version_beyond(status, target) {
         Some(format!(

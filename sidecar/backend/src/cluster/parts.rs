@@ -212,7 +212,12 @@ pub struct PeerNetwork {
 impl PeerNetwork {
     /// Returns whether `member` is this sidecar, a reachable peer, or a client sidecar that is connected.
     pub(crate) fn is_up(&self, member: &MemberName) -> bool {
-        member == self.own.name() || self.peer_monitor.reachable(member) || self.peers.has_reverse_link(member)
+        self.is_accepted(member) || self.peers.has_reverse_link(member)
+    }
+
+    /// Returns whether `member` is this sidecar or a reachable peer. A refused client sidecar can still be connected.
+    pub(crate) fn is_accepted(&self, member: &MemberName) -> bool {
+        member == self.own.name() || self.peer_monitor.reachable(member)
     }
 
     /// Gives a peer without an address the one from the configuration, if that has any.

@@ -71,7 +71,7 @@ pub(crate) fn expected(sidecar: &LocalSidecar, host: &ReplicaHost, network: &Pee
 
 /// Returns whether this member and all registered sidecars support a version.
 pub(super) fn may_reach(sidecar: &LocalSidecar, network: &PeerNetwork, view: &RegistryView, version: u32) -> bool {
-    let supported = lowest_registered(&view.registry, |name| network.is_up(name));
+    let supported = lowest_registered(&view.registry, |name| network.is_accepted(name));
     sidecar.versions.machine >= version && supported.is_none_or(|supported| supported >= version)
 }
 
@@ -83,7 +83,7 @@ fn cluster_wide(sidecar: &LocalSidecar, network: &PeerNetwork, view: &RegistryVi
     }
     let membership = management.membership();
     let voters: Vec<&MemberName> = membership.replicas.values().map(|replica| &replica.member).collect();
-    supported_by_all(&view.registry, &voters, |name| network.is_up(name)).min(known)
+    supported_by_all(&view.registry, &voters, |name| network.is_accepted(name)).min(known)
 }
 
 /// Returns the newest version that all relevant members support, or 0 until all `voters` are registered. Persistent

@@ -9,6 +9,9 @@ use coterie_conformance::tenants::start_client;
 use coterie_conformance::wait::WAIT_TIMEOUT;
 use coterie_conformance::wire::primitives::acquire;
 use coterie_conformance::{Grpc, Primitives as _, Wire as _, eventually, run};
+use coterie_core::limits::{LOCK_WAITERS_MAX, RESULTS_PER_CLIENT_MAX};
+use tokio::task::JoinSet;
+use uuid::Uuid;
 
 use crate::losses::logged;
 
@@ -40,6 +43,41 @@ fn a_waiter_has_left_the_queue_when_its_wait_ends() {
             assert!(waiter.acquire_within(Duration::from_millis(20)).await.expect("a response").is_none());
             assert_eq!(holder.get(Consistency::Linearizable).await.expect("get").waiting, 0, "try {attempt}");
         }
+    });
+}
+
+#[test]
+fn a_waiter_at_a_full_queue_outlasts_its_request_id() {
+    run(async {
+        let (cluster, pod) = start_with_pod().await;
+        let options = ClientOptions::default().timeout(WAIT_TIMEOUT);
+        let lock = Client::connect_with(&cluster.endpoint(0), options).expect("an endpoint").lock("ledger");
+        let held = lock.with_lease(Duration::from_millis(HOLD_MS)).acquire().await.expect("acquire");
+        let mut queued = JoinSet::new();
+        for lock in std::iter::repeat_n(lock.clone(), LOCK_WAITERS_MAX) {
+            queued.spawn(async move { lock.acquire().await.map(drop) });
+        }
+        eventually("the queue is full", || async {
+            let waiting = lock.get(Consistency::Linearizable).await.expect("get").waiting;
+            if waiting as usize == LOCK_WAITERS_MAX { Ok(()) } else { Err(waiting.to_string()) }
+        })
+        .await;
+
+        let (wire, client) = (connect::<Grpc>(&cluster, pod), Uuid::now_v7());
+        let identified = || wire.with_request_id(client, Uuid::now_v7());
+        let late = identified().acquire(acquire("ledger", 100, HOLD_MS)).await.expect_err("the queue stays full");
+        assert_eq!(late.code, "lock_held", "{late}");
+
+        let waiter = identified();
+        let outdate_and_release = async {
+            for _ in 0..2 * RESULTS_PER_CLIENT_MAX {
+                identified().release_lock("ledger", 1).await.expect_err("nobody has this token");
+            }
+            queued.shutdown().await;
+            held.release().await.expect("release");
+        };
+        let (granted, ()) = tokio::join!(waiter.acquire(acquire("ledger", HOLD_MS, HOLD_MS)), outdate_and_release);
+        granted.expect("the waiter gets the lock");
     });
 }
 

@@ -51,7 +51,7 @@ impl Locks {
     }
 
     /// Repeats the request under its ID. A partition does not store the rejection of a full queue.
-    async fn wait_for_place(&self, acquire: LockRequest, until: Deadline) -> Entered {
+    async fn wait_for_place(&self, mut acquire: LockRequest, until: Deadline) -> Entered {
         let (env, line) = (&self.0.env, (acquire.partition.clone(), acquire.lock.clone()));
         let first_in_line = self.0.overflow.take(&line, until.remaining(env)).await;
 
@@ -60,6 +60,11 @@ impl Locks {
             let deadline = acquire.deadline.reset(env, DEADLINE_MS_DEFAULT);
             match self.try_enter(LockRequest { deadline, ..acquire.clone() }).await {
                 Err(rejection) if lock::is_queue_full(&rejection) => backoff.wait(&self.0.stopping).await,
+                // Later requests of its client have outdated the ID during the wait. None of its attempts holds a place.
+                Err(rejection) if rejection.code == ErrorCode::Expired => {
+                    acquire.request = self.0.router.mint();
+                    backoff.wait(&self.0.stopping).await;
+                }
                 entered => return entered,
             }
         }

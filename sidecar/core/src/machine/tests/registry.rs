@@ -614,7 +614,7 @@ fn an_in_memory_partition_moves_back_to_a_process_only_in_a_new_epoch() {
 #[test]
 fn a_retired_member_without_replicas_does_not_block_a_version_raise() {
     let mut partition = running_three();
-    let old = MemberRecord { machine_version: 0, ..member("old", MemberKind::Persistent, 4, 1, 14) };
+    let old = MemberRecord { machine_version: MACHINE_VERSION - 1, ..member("old", MemberKind::Persistent, 4, 1, 14) };
     partition.machine.registry.members.insert(old.name.clone(), old);
     assert_eq!(partition.rejected(Command::RaiseVersion(MACHINE_VERSION)).code, ErrorCode::NotInThisVersion);
     let retire = |is_retired| registry(RegistryOp::Retire { member: "old".into(), is_retired });
@@ -630,6 +630,16 @@ fn a_retired_member_without_replicas_does_not_block_a_version_raise() {
             .message
             .contains("`x`")
     );
+}
+
+#[test]
+fn a_record_from_before_the_previous_release_blocks_only_a_raise_to_that_release() {
+    let mut partition = running_three();
+    let old =
+        MemberRecord { machine_version: version::OLDEST_SERVED - 1, ..member("old", MemberKind::Persistent, 4, 1, 14) };
+    partition.machine.registry.members.insert(old.name.clone(), old);
+    assert_eq!(partition.rejected(Command::RaiseVersion(version::OLDEST_SERVED)).code, ErrorCode::NotInThisVersion);
+    partition.ok(Command::RaiseVersion(MACHINE_VERSION));
 }
 
 #[test]

@@ -47,7 +47,15 @@ fn the_data_of_each_release_opens_whole_while_one_member_stays_down() {
         for commit in ["c794394", "74ec68a", "eeb1d3f", "77f2ad53"] {
             let release = Release::prepare(commit);
             unpack(&stored(commit, "tar.xz"), release.cluster.home());
-            start(&release.cluster, [0, 1]).await;
+            // The members are not ready, because their partitions in memory wait for the third.
+            [0, 1].into_iter().try_for_each(|member| release.cluster.spawn(member)).expect("start");
+            let url = format!("{}/v1/maps/log/entries/token", release.cluster.endpoint(0));
+            eventually("the data on disks is served", || async {
+                let response = coterie_workloads::http::client().get(&url).send().await;
+                response.and_then(reqwest::Response::error_for_status).map_err(|it| it.to_string())
+            })
+            .await;
+
             release.assert_load("acknowledged").await;
             release.assert_numbers_rise().await;
         }
