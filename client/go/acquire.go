@@ -3,7 +3,6 @@ package coterie
 import (
 	"context"
 	"errors"
-	"time"
 
 	"coterie.dev/client/go/internal/wire"
 )
