@@ -25,6 +25,7 @@ PYTHON_TESTS = {
 
 PYTHON_TESTS_WITH_THE_PRESENT_SDK = {
     **LARGE_TOKENS,
+    "test_mock_sidecar.py": "Its mock is a sidecar of the previous release, which the present SDK refuses.",
     "test_package.py": "It imports a private module. Its README examples run in a test of their own.",
 }
 
