@@ -23,7 +23,7 @@ const OTHERS: [&str; 2] = ["billing", "search"];
 /// The previous release's machine version.
 const MACHINE_VERSION: i64 = 13;
 /// The image in the previous release's examples.
-const EXAMPLE_IMAGE: &str = concat!("ghcr.io/coterie-dev/coterie", ":0.1.0");
+const EXAMPLE_IMAGE: &str = concat!("localhost/coterie", ":0.2.0");
 
 pub(super) fn previous_release_upgraded(context: &Context<'_>) -> Result<()> {
     let result =
