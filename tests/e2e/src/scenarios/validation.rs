@@ -118,11 +118,7 @@ fn invalid_creations() -> Vec<InvalidCase> {
             cluster_with("/spec/sidecar/imagePullPolicy", json!("Sometimes")),
             &["spec.sidecar.imagePullPolicy", "use one of them"],
         ),
-        case(
-            "unknown key",
-            cluster_with("/spec/replica", json!(3)),
-            &[".spec.replica", "field not declared in schema"],
-        ),
+        case("unknown key", cluster_with("/spec/replica", json!(3)), &["spec has an unknown field", "replicas"]),
         case("long name", cluster_with("/metadata/name", json!(long)), &["metadata.name", "at most 48"]),
         case(
             "container with the sidecar's name",
