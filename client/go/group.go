@@ -1,6 +1,7 @@
 package coterie
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -46,7 +47,7 @@ func (g *Group) CreateReplicated(ctx context.Context, config *GroupConfig, as Re
 	if config != nil {
 		request.Config = config.wire()
 	}
-	return g.info(g.client.groups.Create(ctx, request))
+	return g.completing(ctx)(g.client.groups.Create(ctx, request))
 }
 
 // Get reads the group's members, leader and term. The read is linearizable.
@@ -54,34 +55,33 @@ func (g *Group) Get(ctx context.Context) (GroupInfo, error) { return g.Read(ctx,
 
 // Read reads the group's members, leader and term with the given consistency.
 func (g *Group) Read(ctx context.Context, consistency Consistency) (GroupInfo, error) {
-	request := &wire.GetGroupRequest{Group: g.name, PartitionGroup: g.partitionGroup, Consistency: consistency.wire()}
-	return g.info(g.client.groups.Get(ctx, request))
+	return g.complete(ctx, &wire.Group{NextPage: "first"}, consistency)
 }
 
 // Configure changes the group's configuration. Fields with their zero value keep the present setting.
 func (g *Group) Configure(ctx context.Context, config GroupConfig) (GroupInfo, error) {
 	request := &wire.ConfigureGroupRequest{Group: g.name, PartitionGroup: g.partitionGroup, Config: config.wire()}
-	return g.info(g.client.groups.Configure(ctx, request))
+	return g.completing(ctx)(g.client.groups.Configure(ctx, request))
 }
 
 // StepDown asks the leader to release leadership. The next member is elected once the leader has released or the
 // group's release timeout has passed. Watchers see the reason in [Releasing]; an empty reason becomes "requested".
 func (g *Group) StepDown(ctx context.Context, reason string) (GroupInfo, error) {
 	request := &wire.StepDownRequest{Group: g.name, PartitionGroup: g.partitionGroup, Reason: reason}
-	return g.info(g.client.groups.StepDown(ctx, request))
+	return g.completing(ctx)(g.client.groups.StepDown(ctx, request))
 }
 
 // Promote makes a member the next leader, ahead of candidates that have waited longer. It has no effect if the member
 // already leads.
 func (g *Group) Promote(ctx context.Context, member MemberID, reason string) (GroupInfo, error) {
 	request := &wire.PromoteRequest{Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Reason: reason}
-	return g.info(g.client.groups.Promote(ctx, request))
+	return g.completing(ctx)(g.client.groups.Promote(ctx, request))
 }
 
 // Evict removes a member. A leader is first asked to release, as with [Group.StepDown], and is removed once it has.
 func (g *Group) Evict(ctx context.Context, member MemberID, reason string) (GroupInfo, error) {
 	request := &wire.EvictRequest{Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Reason: reason}
-	return g.info(g.client.groups.Evict(ctx, request))
+	return g.completing(ctx)(g.client.groups.Evict(ctx, request))
 }
 
 // SetCandidate sets whether a member can be elected. A leader that stops being a candidate is asked to release.
@@ -115,11 +115,36 @@ func (g *Group) Delete(ctx context.Context) error {
 	return err
 }
 
-func (g *Group) info(group *wire.Group, err error) (GroupInfo, error) {
-	if err != nil {
-		return GroupInfo{}, err
+// completing returns a function that turns the response to a write into the whole group.
+func (g *Group) completing(ctx context.Context) func(*wire.Group, error) (GroupInfo, error) {
+	return func(changed *wire.Group, err error) (GroupInfo, error) {
+		if err != nil {
+			return GroupInfo{}, err
+		}
+		return g.complete(ctx, changed, Linearizable)
 	}
-	return groupInfo(group), nil
+}
+
+// complete reads the pages of members that a response has left out.
+func (g *Group) complete(ctx context.Context, soFar *wire.Group, consistency Consistency) (GroupInfo, error) {
+	for soFar.NextPage != "" {
+		page, err := g.client.groups.Get(ctx, &wire.GetGroupRequest{
+			Group: g.name, PartitionGroup: g.partitionGroup, Consistency: consistency.wire(), Page: soFar.NextPage,
+		})
+		if err != nil {
+			return GroupInfo{}, err
+		}
+		soFar = addPage(soFar.Members, page)
+	}
+	return groupInfo(soFar), nil
+}
+
+// addPage returns a page of a group with the members of the pages that it continues.
+func addPage(earlier []*wire.Member, page *wire.Group) *wire.Group {
+	if page.Continues {
+		page.Members = append(earlier, page.Members...)
+	}
+	return page
 }
 
 // Watch yields the group's current state, then every change in order.
@@ -152,14 +177,27 @@ const (
 )
 
 func (g *Group) watch(ctx context.Context, part groupPart, id string) iter.Seq2[Event, error] {
-	return watch(ctx, watchSource[wire.GroupEvent, Event]{
+	return func(yield func(Event, error) bool) { watch(ctx, g.watchSource(part), id)(yield) }
+}
+
+func (g *Group) watchSource(part groupPart) watchSource[wire.GroupEvent, Event] {
+	var members []*wire.Member // of a view whose last page is still to come
+	return watchSource[wire.GroupEvent, Event]{
 		open: func(ctx context.Context, after string) (grpc.ServerStreamingClient[wire.GroupEvent], error) {
 			request := &wire.WatchRequest{
-				Group: g.name, PartitionGroup: g.partitionGroup, After: after, Brief: part == electionOnly,
+				Group: g.name, PartitionGroup: g.partitionGroup, After: after, Brief: part == electionOnly, Paged: true,
 			}
 			return g.client.groups.Watch(ctx, request)
 		},
-		decode:     groupEvent,
+		decode: func(event *wire.GroupEvent) (Event, eventRole, error) {
+			if view := cmp.Or(event.GetSnapshot(), event.GetResync()); view != nil {
+				if members = addPage(members, view).Members; view.NextPage != "" {
+					return Event{}, eventRole{incomplete: true}, nil
+				}
+				members = nil
+			}
+			return groupEvent(event)
+		},
 		connection: func(state SessionState) Event { return Event{Change: Connection{state}} },
-	}, id)
+	}
 }

@@ -32,6 +32,21 @@ async def test_members_are_listed_in_the_order_of_joining(here: Client, there: C
     assert await group.member_ids() == []
 
 
+async def test_a_group_of_several_pages_is_read_changed_and_watched_whole(here: Client, name: str) -> None:
+    group, metadata = here.group(name), {"large": "x" * 16_000}
+    members = [await group.join(metadata, candidate=False) for _ in range(140)]
+    expected = [Like(id=member["id"], metadata=metadata) for member in members]
+    assert (await group.get())["members"] == expected
+    assert (await group.step_down())["members"] == expected
+
+    watch = group.watch()
+    assert await watch.next() == Like(kind="snapshot", group=Like(members=expected))
+    await members[0].leave()
+    assert await watch.next() == Like(kind="left", member=members[0]["id"])
+    await watch.stop()
+    await group.delete()
+
+
 async def test_new_metadata_replaces_all_of_the_old(here: Client, there: Client, name: str) -> None:
     member = await here.group(name).join({"address": "old", "role": "reader"})
     for metadata in ({"address": "new"}, {}):

@@ -87,16 +87,25 @@ impl Group {
         let (group, partition_group) = self.address();
         let (config, replication) = (config.map(Into::into), Some(replication.into()));
         let message = v1::CreateGroupRequest { group, partition_group, config, replication };
-        Ok(self.write(|mut api, request| async move { api.create(request).await }, message).await?.into())
+        let changed = self.write(|mut api, request| async move { api.create(request).await }, message).await?;
+        self.complete(changed, Consistency::Linearizable).await
     }
 
     /// Reads the group's members, leader and term.
     pub async fn get(&self, consistency: Consistency) -> Result<GroupInfo, Error> {
-        let (group, partition_group) = self.address();
+        self.complete(v1::Group { next_page: "first".to_owned(), ..Default::default() }, consistency).await
+    }
+
+    /// Reads the pages of members that a response has left out.
+    async fn complete(&self, mut so_far: v1::Group, consistency: Consistency) -> Result<GroupInfo, Error> {
         let consistency = v1::Consistency::from(consistency).into();
-        let message = v1::GetGroupRequest { group, partition_group, consistency };
-        let get = |request| async move { self.client().groups_api().get(request).await };
-        Ok(self.client().read(get, message).await?.into())
+        while !so_far.next_page.is_empty() {
+            let (group, partition_group) = self.address();
+            let message = v1::GetGroupRequest { group, partition_group, consistency, page: so_far.next_page };
+            let get = |request| async move { self.client().groups_api().get(request).await };
+            so_far = add_page(so_far.members, self.client().read(get, message).await?);
+        }
+        Ok(so_far.into())
     }
 
     /// Reads the members, in join order. The read is linearizable.
@@ -133,7 +142,8 @@ impl Group {
             if_config_revision: wire_condition("if_config_revision", if_config_revision)?,
             if_term: wire_term(if_term)?,
         };
-        Ok(self.write(|mut api, request| async move { api.configure(request).await }, message).await?.into())
+        let changed = self.write(|mut api, request| async move { api.configure(request).await }, message).await?;
+        self.complete(changed, Consistency::Linearizable).await
     }
 
     /// Deletes the group and ends all its memberships. If the group is created again, its terms continue to increase.
@@ -153,7 +163,8 @@ impl Group {
         let (group, partition_group) = self.address();
         let (if_term, reason) = (wire_term(if_term)?, reason.to_owned());
         let message = v1::StepDownRequest { group, partition_group, if_term, reason };
-        Ok(self.write(|mut api, request| async move { api.step_down(request).await }, message).await?.into())
+        let changed = self.write(|mut api, request| async move { api.step_down(request).await }, message).await?;
+        self.complete(changed, Consistency::Linearizable).await
     }
 
     /// Makes this member the next leader, ahead of candidates that have waited longer. Has no effect if it already
@@ -161,14 +172,16 @@ impl Group {
     pub async fn promote(&self, member: MemberId, reason: &str) -> Result<GroupInfo, Error> {
         let (group, partition_group) = self.address();
         let message = v1::PromoteRequest { group, partition_group, member: member.0, reason: reason.to_owned() };
-        Ok(self.write(|mut api, request| async move { api.promote(request).await }, message).await?.into())
+        let changed = self.write(|mut api, request| async move { api.promote(request).await }, message).await?;
+        self.complete(changed, Consistency::Linearizable).await
     }
 
     /// Removes a member. A leader is first asked to release, as with [`Group::step_down`], and is removed once it has.
     pub async fn evict(&self, member: MemberId, reason: &str) -> Result<GroupInfo, Error> {
         let (group, partition_group) = self.address();
         let message = v1::EvictRequest { group, partition_group, member: member.0, reason: reason.to_owned() };
-        Ok(self.write(|mut api, request| async move { api.evict(request).await }, message).await?.into())
+        let changed = self.write(|mut api, request| async move { api.evict(request).await }, message).await?;
+        self.complete(changed, Consistency::Linearizable).await
     }
 
     /// Sets whether a member can be elected. A leader that stops being a candidate is asked to release.
@@ -216,4 +229,13 @@ fn wire_condition(field: &str, expected: Option<u64>) -> Result<Option<u64>, Err
         Some(0) => Err(Error::invalid(field, "is 0; give the expected number, or `None` for no condition")),
         _ => Ok(expected),
     }
+}
+
+/// Returns a page of a group with the members of the pages that it continues.
+pub(crate) fn add_page(mut earlier: Vec<v1::Member>, mut page: v1::Group) -> v1::Group {
+    if page.continues {
+        earlier.append(&mut page.members);
+        page.members = earlier;
+    }
+    page
 }

@@ -377,6 +377,8 @@ impl From<v1::Group> for GroupInfo {
             releasing,
             consistency: _,
             stale_ms,
+            next_page: _,
+            continues: _,
         } = group;
         Self {
             name,

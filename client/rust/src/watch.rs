@@ -12,6 +12,7 @@ use tonic::Streaming;
 
 use crate::error::{CallKind, Error};
 use crate::group::Group;
+use crate::group::add_page;
 use crate::resume::{self, EventReceiver, EventRole, WatchSource};
 use crate::types::{Event, EventKind, GroupInfo, LeaveReason, MemberId, MemberInfo, SessionState, Term};
 
@@ -39,7 +40,8 @@ impl Group {
     }
 
     pub(crate) fn watch_part(&self, part: GroupPart, after: String) -> Watch {
-        let (events, task) = resume::start(self.client().clone(), GroupSource(self.clone(), part), after);
+        let (events, task) =
+            resume::start(self.client().clone(), GroupSource { group: self.clone(), part, members: Vec::new() }, after);
         Watch { events, _task: task }
     }
 
@@ -92,22 +94,35 @@ pub(crate) async fn open(group: &Group, after: String, part: GroupPart) -> Resul
     let client = group.client();
     let (group, partition_group) = group.address();
     let member = if let GroupPart::Membership(member) = part { member.0 } else { 0 };
-    let message = v1::WatchRequest { group, partition_group, after, member, brief: part == GroupPart::Election };
+    let message =
+        v1::WatchRequest { group, partition_group, after, member, brief: part == GroupPart::Election, paged: true };
     client.response(client.groups_api().watch(message), CallKind::Read).await
 }
 
 /// The source of a group's events.
-struct GroupSource(Group, GroupPart);
+struct GroupSource {
+    group: Group,
+    part: GroupPart,
+    /// The members of a view whose last page is still to come.
+    members: Vec<v1::Member>,
+}
 
 impl WatchSource for GroupSource {
     type Wire = v1::GroupEvent;
     type Event = Event;
 
     async fn open(&self, after: String) -> Result<Streaming<v1::GroupEvent>, Error> {
-        open(&self.0, after, self.1).await
+        open(&self.group, after, self.part).await
     }
 
-    fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<Event>, Error> {
+    fn decode(&mut self, mut event: v1::GroupEvent) -> Result<Option<Event>, Error> {
+        if let Some(v1::group_event::Kind::Snapshot(view) | v1::group_event::Kind::Resync(view)) = &mut event.kind {
+            *view = add_page(std::mem::take(&mut self.members), std::mem::take(view));
+            if !view.next_page.is_empty() {
+                self.members = std::mem::take(&mut view.members);
+                return Ok(None);
+            }
+        }
         event.try_into().map(Some)
     }
 

@@ -509,6 +509,9 @@ pub struct ProposeResponse {
 pub struct Proposed {
     #[prost(uint64, tag = "4")]
     pub revision: u64,
+    /// The field of that name of the outcome's group.
+    #[prost(bool, tag = "5")]
+    pub omits_members: bool,
     #[prost(oneof = "proposed::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<proposed::Result>,
 }
@@ -794,6 +797,9 @@ pub struct WatchFrame {
     /// The `AddedFields` of the frame's event. Empty: it concerns no sequence.
     #[prost(bytes = "bytes", tag = "2")]
     pub sequences: ::prost::bytes::Bytes,
+    /// The field of that name of the frame's group.
+    #[prost(bool, tag = "3")]
+    pub omits_members: bool,
 }
 /// The request of `Peer.Directory`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -35,6 +35,13 @@ pub struct Group {
     /// For a stale read, how long ago the replica was last known to be current.
     #[prost(uint64, tag = "11")]
     pub stale_ms: u64,
+    /// Not empty: more members follow, at this `page` of `Groups.Get`. The response to a write lists no members of a group that
+    /// exceeds one page.
+    #[prost(string, tag = "12")]
+    pub next_page: ::prost::alloc::string::String,
+    /// Whether `members` add to the previous page. If not, this page replaces all previous ones.
+    #[prost(bool, tag = "13")]
+    pub continues: bool,
 }
 /// The configuration of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -111,6 +118,9 @@ pub struct GetGroupRequest {
     /// How fresh the read must be. Default: linearizable.
     #[prost(enumeration = "Consistency", tag = "3")]
     pub consistency: i32,
+    /// Reads about 1 MiB of the members: `first`, or the `next_page` of the previous page. Default: all members.
+    #[prost(string, tag = "4")]
+    pub page: ::prost::alloc::string::String,
 }
 /// The request of `Groups.List`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -425,6 +435,9 @@ pub struct WatchRequest {
     /// `joined`, `left`, `updated` and `promoted` are left out.
     #[prost(bool, tag = "5")]
     pub brief: bool,
+    /// Sends a large snapshot or resync as several events, each with a page of the members. Only the last has an `id`.
+    #[prost(bool, tag = "6")]
+    pub paged: bool,
 }
 /// A change of a group. Exactly one field besides `id` and `revision` is set.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -14,7 +14,7 @@ pub const TASK_STATUS: &[&str] = &["unspecified", "ready", "held", "done", "fail
 pub const MISSED: &[&str] = &["unspecified", "one", "none"];
 impl Reflect for v1::Group {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["name", "partition_group", "term", "leader", "members", "config", "config_revision", "revision", "releasing", "consistency", "stale_ms"], alphabetical: &[5, 6, 9, 3, 4, 0, 1, 8, 7, 10, 2] }
+                &Descriptor { fields: &["name", "partition_group", "term", "leader", "members", "config", "config_revision", "revision", "releasing", "consistency", "stale_ms", "next_page", "continues"], alphabetical: &[5, 6, 9, 12, 3, 4, 0, 11, 1, 8, 7, 10, 2] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#name)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
@@ -27,6 +27,8 @@ impl Reflect for v1::Group {
 8 => Some(ToValue::to_value(&self.r#releasing)),
 9 => Some(enum_value(&self.r#consistency, CONSISTENCY)),
 10 => Some(ToValue::to_value(&self.r#stale_ms)),
+11 => Some(ToValue::to_value(&self.r#next_page)),
+12 => Some(ToValue::to_value(&self.r#continues)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("Group", index) } }
             
@@ -79,15 +81,17 @@ impl Reflect for v1::CreateGroupRequest {
         }
 impl Reflect for v1::GetGroupRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "consistency"], alphabetical: &[2, 0, 1] }
+                &Descriptor { fields: &["group", "partition_group", "consistency", "page"], alphabetical: &[2, 0, 3, 1] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
 2 => Some(enum_value(&self.r#consistency, CONSISTENCY)),
+3 => Some(ToValue::to_value(&self.r#page)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
 2 => Slot::Enum(&mut self.r#consistency, CONSISTENCY),
+3 => ToSlot::to_slot(&mut self.r#page),
  _ => no_slot("GetGroupRequest", index) } }
             
         }
@@ -358,19 +362,21 @@ impl Reflect for v1::SetCandidateRequest {
         }
 impl Reflect for v1::WatchRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "after", "member", "brief"], alphabetical: &[2, 4, 0, 3, 1] }
+                &Descriptor { fields: &["group", "partition_group", "after", "member", "brief", "paged"], alphabetical: &[2, 4, 0, 3, 5, 1] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
 2 => Some(ToValue::to_value(&self.r#after)),
 3 => Some(ToValue::to_value(&self.r#member)),
 4 => Some(ToValue::to_value(&self.r#brief)),
+5 => Some(ToValue::to_value(&self.r#paged)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
 2 => ToSlot::to_slot(&mut self.r#after),
 3 => ToSlot::to_slot(&mut self.r#member),
 4 => ToSlot::to_slot(&mut self.r#brief),
+5 => ToSlot::to_slot(&mut self.r#paged),
  _ => no_slot("WatchRequest", index) } }
             
         }

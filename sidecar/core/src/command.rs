@@ -45,7 +45,10 @@ pub use entries::{Condition, Entries, Entry};
 pub use event::{Event, EventKind, PrimitiveView};
 pub(crate) use fence::attempt_of;
 pub use fence::{Fence, FenceSource, attempt_token};
-pub use group::{FailedShard, GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, Presence, ShardOp};
+pub use group::{
+    FailedShard, GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, MembersPage, MembersQuery,
+    Presence, ShardOp,
+};
 pub use lock::{
     LeaveReason as LockLeaveReason, LockEvent, LockHolder, LockHolders, LockOp, LockRequestState, LockRequestView,
     LockView, Share,
@@ -340,6 +343,15 @@ pub enum Reply {
     LostAttempts(Vec<(TaskId, u32)>),
     /// The stored form of a rejection. [`crate::Machine::apply`] returns it as a [`Rejection`].
     Refused(Refusal),
+}
+
+/// Returns the view of a group that an outcome has.
+pub fn group_in(outcome: &mut Outcome) -> Option<&mut GroupView> {
+    match outcome {
+        Ok(Reply::Group(view)) => Some(view),
+        Ok(Reply::Joined(joined)) => Some(&mut joined.1),
+        _ => None,
+    }
 }
 
 /// Returns whether an outcome is a rejection that deduplication does not store, so that a retry may still be applied.

@@ -109,8 +109,8 @@ pub const ENTRY_TTL_MS_MAX: u64 = 366 * 24 * 3_600_000;
 pub const EPHEMERAL_ENTRIES_MAX: usize = 10_000;
 /// The entries, idempotency keys or fences that one command expires. Other commands wait for it. Exceeded: the rest follow.
 pub const EXPIRIES_PER_COMMAND_MAX: usize = 4_096;
-/// The unfinished listings of maps whose views one replica pins. Exceeded: an idle one loses its view, and fails with
-/// `revision_mismatch` if its map has changed.
+/// The unfinished listings of maps and reads of groups whose views one replica pins. Exceeded: an idle one loses its view,
+/// and must start again if its map or group has changed.
 pub const PINNED_VIEWS_MAX: usize = 256;
 /// How long a listing may pause between two pages. Exceeded: it loses its view.
 pub const PINNED_VIEW_IDLE_MS_MAX: u64 = 600_000;
@@ -311,7 +311,7 @@ pub const BACKLOGS_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const TRAFFIC_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The least size of each of those budgets, whatever the memory limit.
 pub const TRAFFIC_BYTES_MIN: usize = 4 * 1024 * 1024;
-/// The size of one answer that has no pages, which is a group with the metadata of all its members. It also stays within an
+/// The size of one answer that has no pages, such as a group that is read in one message. It also stays within an
 /// eighth of the memory limit. Exceeded: `too_large`.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The size of an answer that never waits for that budget. A larger one takes a second round trip while the budget is short.

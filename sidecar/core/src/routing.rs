@@ -76,6 +76,7 @@ pub fn primitive_of_command(command: &Command) -> Option<Primitive> {
 pub fn primitive_of_query(query: &Query) -> Option<Primitive> {
     match query {
         Query::Entry { map, .. } | Query::FencedEntry { map, .. } | Query::Entries { map, .. } => Some(map.into()),
+        Query::Members(query) => Some((&query.group).into()),
         Query::ViewPage(view) => Some((&view.map).into()),
         Query::Lock(lock) => Some(lock.into()),
         Query::Group(group) | Query::Terms(group) | Query::Member { group, .. } | Query::Shards { group, .. } => {

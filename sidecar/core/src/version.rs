@@ -134,6 +134,8 @@ pub const PUNCTUAL_WINDOWS: u32 = 14;
 pub const FENCE_CHECKS: u32 = 14;
 /// A replica pins the view of a map from which it serves the pages of a listing.
 pub const PINNED_VIEWS: u32 = 14;
+/// A group is read in pages, and replies and watches leave out the members of one that exceeds a page.
+pub const GROUP_PAGES: u32 = 14;
 /// A session has subsessions, with which the ephemeral entries of one application end.
 pub const SUBSESSIONS: u32 = 14;
 /// New [generations](crate::generation) follow the clock. Restores and copied volumes need them.

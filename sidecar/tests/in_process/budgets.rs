@@ -25,7 +25,7 @@ use crate::common::{Sidecar, begin_client};
 
 const MIB: usize = 1 << 20;
 /// Each budget for traffic then has 4 MiB, and that for watches 8 MiB.
-const LIMIT_BYTES: u64 = 64 << 20;
+pub(crate) const LIMIT_BYTES: u64 = 64 << 20;
 const VALUE_BYTES: usize = 256 << 10;
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -36,17 +36,17 @@ struct Pod {
     nodes: (Sidecar, Node),
 }
 
-fn limited(limit_bytes: u64) -> Env {
+pub(crate) fn limited(limit_bytes: u64) -> Env {
     Env { memory: Arc::new(FixedMemory(Some(limit_bytes))), ..coterie_env::real() }
 }
 
-fn patient<T>(message: T) -> tonic::Request<T> {
+pub(crate) fn patient<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("coterie-timeout-ms", PATIENCE.as_millis().to_string().parse().unwrap());
     request
 }
 
-async fn channel(port: u16) -> Channel {
+pub(crate) async fn channel(port: u16) -> Channel {
     let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap();
     endpoint.initial_stream_window_size(1 << 16).connect().await.unwrap()
 }

@@ -11,6 +11,7 @@ mod client_sidecars;
 #[path = "../common/mod.rs"]
 mod common;
 mod departed_members;
+mod large_groups;
 mod leader_balance;
 mod orphaned_locks;
 mod re_creation;

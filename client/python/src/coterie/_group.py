@@ -9,9 +9,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal, TypeVar
 
+from google.protobuf.message import Message as ProtobufMessage
+
 from coterie._barrier import Barrier
 from coterie._block import block
 from coterie._error import Error
+from coterie._group_pages import FIRST_PAGE, complete
 from coterie._handle import Handle
 from coterie._member import Member, join_request, membership, rejoining, set_metadata
 from coterie._message import Messages
@@ -64,14 +67,16 @@ class Group(Handle):
             config=None if config is None else config_to_wire(config),
             replication=replication.to_wire(),
         )
-        return group_from_wire(await self.connection.write("Groups/Create", message, v1.Group, self.request))
+        return await self._change("Groups/Create", message)
 
     async def get(self, consistency: Consistency = Consistency.LINEARIZABLE) -> GroupInfo:
         """Reads the group's members, leader and term."""
-        message = v1.GetGroupRequest(
-            group=self.name, partition_group=self.partition_group, consistency=consistency.value
-        )
-        return group_from_wire(await self.connection.read("Groups/Get", message, v1.Group))
+        unread = v1.Group(name=self.name, partition_group=self.partition_group, next_page=FIRST_PAGE)
+        return group_from_wire(await complete(self.connection, unread, consistency))
+
+    async def _change(self, method: str, message: ProtobufMessage) -> GroupInfo:
+        changed = await self.connection.write(method, message, v1.Group, self.request)
+        return group_from_wire(await complete(self.connection, changed))
 
     async def members(self) -> tuple[MemberInfo, ...]:
         """Reads the members, in join order."""
@@ -102,7 +107,7 @@ class Group(Handle):
             if_term=condition_to_wire("if_term", if_term),
             if_config_revision=condition_to_wire("if_config_revision", if_config_revision),
         )
-        return group_from_wire(await self.connection.write("Groups/Configure", message, v1.Group, self.request))
+        return await self._change("Groups/Configure", message)
 
     async def delete(self) -> None:
         """Deletes the group and ends all its memberships. If it is created again, its terms continue to increase."""
@@ -122,17 +127,17 @@ class Group(Handle):
             if_term=condition_to_wire("if_term", if_term),
             reason=reason,
         )
-        return group_from_wire(await self.connection.write("Groups/StepDown", message, v1.Group, self.request))
+        return await self._change("Groups/StepDown", message)
 
     async def promote(self, member: MemberId, *, reason: str = "") -> GroupInfo:
         """Makes this member the next leader, ahead of candidates that have waited longer. No effect if it leads."""
         message = v1.PromoteRequest(group=self.name, partition_group=self.partition_group, member=member, reason=reason)
-        return group_from_wire(await self.connection.write("Groups/Promote", message, v1.Group, self.request))
+        return await self._change("Groups/Promote", message)
 
     async def evict(self, member: MemberId, *, reason: str = "") -> GroupInfo:
         """Removes a member. A leader is first asked to release, as with `step_down`, and is removed once it has."""
         message = v1.EvictRequest(group=self.name, partition_group=self.partition_group, member=member, reason=reason)
-        return group_from_wire(await self.connection.write("Groups/Evict", message, v1.Group, self.request))
+        return await self._change("Groups/Evict", message)
 
     async def set_candidate(self, member: MemberId, *, candidate: bool) -> MemberInfo:
         """Sets whether a member can be elected. A leader that stops being a candidate is asked to release."""

@@ -22,6 +22,7 @@ from coterie._clock import now
 from coterie._connection import Connection
 from coterie._error import Error, inherited
 from coterie._fence import Fence
+from coterie._group_pages import FIRST_PAGE
 from coterie._handle import Handle
 from coterie._log import log, quoted
 from coterie._monitor import (
@@ -268,7 +269,7 @@ class Member:
         """
         self._check_process()
         if term > self._leadership.term:
-            read = v1.GetGroupRequest(group=self._group, partition_group=self._partition_group)
+            read = v1.GetGroupRequest(group=self._group, partition_group=self._partition_group, page=FIRST_PAGE)
             if term > (await self._connection.read("Groups/Get", read, v1.Group)).term:
                 return
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from coterie._connection import Connection
 from coterie._error import Error
+from coterie._group_pages import FIRST_PAGE, complete
 from coterie._handle import GroupPart
 from coterie._resume import ReconnectingIterator
 from coterie._stream import Stream
@@ -53,8 +54,8 @@ class Messages(GroupPart):
     async def send_to_all(self, value: Value) -> dict[MemberId, bytes | Error | None]:
         """Sends a message to every member, at most 256 at a time. Returns each reply or error, in join order."""
         encoded = to_bytes(value)
-        message = v1.GetGroupRequest(group=self.group, partition_group=self.partition_group)
-        group = await self.connection.read("Groups/Get", message, v1.Group)
+        unread = v1.Group(name=self.group, partition_group=self.partition_group, next_page=FIRST_PAGE)
+        group = await complete(self.connection, unread)
 
         permits = asyncio.Semaphore(256)  # half of a sidecar's limit
 

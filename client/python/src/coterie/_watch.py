@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterable
 
 from coterie._error import Error
+from coterie._group_pages import add_page
 from coterie._handle import Handle
 from coterie._resume import ResumingWatch
 from coterie._retry import STREAM_BACKOFF, pauses
@@ -25,15 +26,24 @@ class Watch(ResumingWatch[v1.GroupEvent, Event]):
         super().__init__(group.connection, after)
         self._group = group
         self._brief = brief
+        self._unfinished_view = v1.Group()
 
     def _open(self) -> Stream[v1.GroupEvent]:
         group = self._group
         message = v1.WatchRequest(
-            group=group.name, partition_group=group.partition_group, after=self._after, brief=self._brief
+            group=group.name, partition_group=group.partition_group, after=self._after, brief=self._brief, paged=True
         )
         return self._connection.open("Groups/Watch", message, v1.GroupEvent)
 
     def _decode(self, response: v1.GroupEvent) -> Iterable[Event]:
+        page = response.resync if response.HasField("resync") else response.snapshot
+        if page.next_page or page.continues:
+            self._unfinished_view = add_page(self._unfinished_view, page)
+            if page.next_page:
+                return
+            page.CopyFrom(self._unfinished_view)
+            self._unfinished_view = v1.Group()
+
         event = from_wire(response)
         if isinstance(event.kind, Connection):
             yield from self._report(event.kind.state)

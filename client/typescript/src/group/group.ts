@@ -25,9 +25,11 @@ import type { RunningShard } from "../shard/run";
 import { Scope } from "../signals";
 import { Subscription } from "../subscription";
 import { quoted } from "../telemetry";
+import type { Method } from "../transport/fields";
 import { Barrier } from "./barrier";
 import { type GroupAddress, JOIN, type JoinOptions, type LeaderWork, Member } from "./member";
 import { Messages } from "./messages";
+import { readGroup } from "./pages";
 import { events, follow, type GroupEvent, type LeaderChange, leaderChanges } from "./watch";
 
 const STARTUP_PAUSE_MS = 1_000;
@@ -62,12 +64,12 @@ export class Group extends Handle {
   async create(options: GroupConfigInput & CreateOptions = {}): Promise<GroupInfo> {
     checkOptions(options, [...CREATE, ...CONFIG]);
     const config = CONFIG.some((name) => options[name] !== undefined) ? options : undefined;
-    return this.connection.write(Groups.Create, { ...this.address, config, replication: options }, options);
+    return this.#change(Groups.Create, { ...this.address, config, replication: options }, options);
   }
 
   /** Changes the given fields of the configuration. */
   async configure(options: GroupConfigInput & WriteOptions): Promise<GroupInfo> {
-    return this.connection.write(
+    return this.#change(
       Groups.Configure,
       { ...this.address, config: checkOptions(options, [...WRITE, ...CONFIG]) },
       options,
@@ -76,7 +78,7 @@ export class Group extends Handle {
 
   /** Reads the members, the leader and the term. */
   async get(options: ReadOptions = {}): Promise<GroupInfo> {
-    return this.connection.read(Groups.Get, { ...this.address, ...checkOptions(options, READ) }, options);
+    return readGroup(this.connection, this.address, checkOptions(options, READ));
   }
 
   /** Reads the members, in join order. */
@@ -99,12 +101,12 @@ export class Group extends Handle {
     checkOptions(options, [...REASON, "ifTerm"]);
     // The `guard` of a member that does not lead returns `undefined`, which must not depose the leader.
     if ("ifTerm" in options) checkBigInt("ifTerm", options.ifTerm);
-    return this.connection.write(Groups.StepDown, { ...this.address, ...options }, options);
+    return this.#change(Groups.StepDown, { ...this.address, ...options }, options);
   }
 
   /** Makes a member the next leader, ahead of older candidates. */
   async promote(member: bigint, options: ReasonOptions = {}): Promise<GroupInfo> {
-    return this.connection.write(
+    return this.#change(
       Groups.Promote,
       { ...this.#member(member), ...checkOptions(options, REASON) },
       options,
@@ -113,7 +115,7 @@ export class Group extends Handle {
 
   /** Removes a member. A leader is first asked to release. */
   async evict(member: bigint, options: ReasonOptions = {}): Promise<GroupInfo> {
-    return this.connection.write(Groups.Evict, { ...this.#member(member), ...checkOptions(options, REASON) }, options);
+    return this.#change(Groups.Evict, { ...this.#member(member), ...checkOptions(options, REASON) }, options);
   }
 
   /** Sets whether a member may be elected. A leader that stops being a candidate is asked to release. */
@@ -301,6 +303,12 @@ export class Group extends Handle {
   /** Returns a barrier that opens when this group has `count` members. */
   barrier(count: number): Barrier {
     return new Barrier(this.connection, this.address, count);
+  }
+
+  /** Writes, and reads the group if the response leaves out its members. */
+  async #change<Q extends object>(method: Method<Q, GroupInfo>, request: NoInfer<Q>, options: WriteOptions): Promise<GroupInfo> {
+    const changed = await this.connection.write(method, request, options);
+    return changed.nextPage ? readGroup(this.connection, this.address, options) : changed;
   }
 
   #member(member: bigint): GroupAddress & { member: bigint } {

@@ -28,6 +28,7 @@ import type { Call } from "../transport/call";
 import { type Connection, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { decode, encode } from "../transport/fields";
 import { ClockedScope, Deadline, NO_QUORUM, Validity } from "../validity";
+import { FIRST_PAGE } from "./pages";
 
 const FOLLOWER_INTERVAL_MS = 2_000;
 const INTERVAL_MS_MIN = 250;
@@ -223,7 +224,7 @@ export class Member implements AsyncDisposable {
   /** Releases a term, and ignores one that has not begun. The member stays, at the end of the election order. */
   async release(term: bigint): Promise<void> {
     const isKnown = checkBigInt("term", term) <= this.#releasedTerm || term <= (this.#tenure?.term ?? 0n);
-    if (!isKnown && term > (await this.#connection.read(Groups.Get, this.#address)).term) return;
+    if (!isKnown && term > (await this.#connection.read(Groups.Get, { ...this.#address, page: FIRST_PAGE })).term) return;
 
     if (term > this.#releasedTerm) this.#releasedTerm = term;
     if (this.#tenure && this.#tenure.term <= term) this.#resign("it has released its term");

@@ -8,6 +8,7 @@ import { Subscription } from "../subscription";
 import type { Connection } from "../transport/connection";
 import { reopening } from "../transport/resume";
 import type { GroupAddress } from "./member";
+import { readGroup } from "./pages";
 
 /** Half of the messages that a sidecar lets be in flight. */
 const FAN_OUT_MAX = 256;
@@ -70,7 +71,7 @@ export class Messages {
   /** Sends to every member, and returns each reply or error, in join order. */
   async sendToAll(value: Value, options: CallOptions = {}): Promise<MemberReply[]> {
     checkValue("value", value);
-    const { members } = await this.connection.read(methods.Groups.Get, this.address, checkOptions(options, CALL));
+    const { members } = await readGroup(this.connection, this.address, checkOptions(options, CALL));
     const replies = members.map(({ id }): MemberReply => loggable({ member: id }));
 
     const unsent = replies.values();

@@ -5,6 +5,7 @@ import { loggable } from "../json";
 import { STREAM_BACKOFF } from "../retry";
 import type { Connection } from "../transport/connection";
 import { resuming } from "../transport/resume";
+import { addPage } from "./pages";
 
 type GroupChange =
   | { kind: "snapshot" | "resync"; group: wire.Group }
@@ -72,8 +73,16 @@ export async function* events(
   request: wire.WatchRequestInput,
   signal: AbortSignal,
 ): AsyncGenerator<GroupEvent, void> {
-  for await (const event of resuming(connection, Groups.Watch, request, signal)) {
+  // Those of a view whose last page is still to come.
+  let members: wire.Member[] = [];
+  for await (const event of resuming(connection, Groups.Watch, { ...request, paged: true }, signal)) {
     const change = changeOf(event);
+    if (change && "group" in change) {
+      change.group = addPage(members, change.group);
+      members = change.group.nextPage ? change.group.members : [];
+      if (change.group.nextPage) continue;
+    }
+
     if (change) yield loggable({ id: event.id, revision: event.revision, ...change });
     if (event.kind === "deleted") return;
   }

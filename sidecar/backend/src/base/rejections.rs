@@ -45,7 +45,7 @@ pub(crate) fn check_answer_size(bytes: usize, answers: &Budget) -> Result<(), Re
     }
 
     let message = format!(
-        "the answer takes {} MiB, and a sidecar on its way allows {} MiB, which is at most an eighth of its memory limit; list \
+        "the answer takes {} MiB, and a sidecar on its way allows {} MiB, which is at most an eighth of its memory limit; read \
          in pages, or give the group's members less metadata",
         bytes.div_ceil(1 << 20),
         bytes_max >> 20

@@ -31,6 +31,7 @@ use crate::transport::client::Peers;
 
 mod audit;
 mod generations;
+pub mod group_reads;
 mod group_turns;
 mod ids;
 pub mod listing;

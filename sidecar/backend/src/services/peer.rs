@@ -220,7 +220,7 @@ impl Service {
 
     async fn propose_here(&self, by: &Caller, request: peer::ProposeRequest) -> peer::ProposeResponse {
         use peer::proposed::Result as Answer;
-        let answered = |result, revision| peer::Proposed { result: Some(result), revision };
+        let answered = |result, revision| peer::Proposed { result: Some(result), revision, omits_members: false };
         let failed = |error| match error {
             ProposeError::NotLeader(leader) => answered(Answer::NotLeader(not_leader(leader)), 0),
             ProposeError::Rejected(rejection) => answered(Answer::Failure(failure(&rejection)), 0),
@@ -229,7 +229,10 @@ impl Service {
         let count = request.bodies.len();
         let results = self.propose_allowed(by, request).await.unwrap_or_else(|error| vec![Err(error); count]);
         let answers = results.into_iter().map(|result| match result {
-            Ok((revision, outcome)) => answered(Answer::Outcome(command::encode(&outcome).into()), revision.0),
+            Ok((revision, mut outcome)) => peer::Proposed {
+                omits_members: command::group_in(&mut outcome).is_some_and(|view| view.omits_members),
+                ..answered(Answer::Outcome(command::encode(&outcome).into()), revision.0)
+            },
             Err(error) => failed(error),
         });
         peer::ProposeResponse { answers: answers.collect() }
@@ -334,8 +337,10 @@ impl LinkHandler for Service {
             Body::Propose(request)
                 if opening.is_some_and(|it| it.dialled != 0 && !self.network.peers.write_order().admits(by, it)) =>
             {
-                let send_again =
-                    peer::Proposed { result: Some(peer::proposed::Result::NotLeader(not_leader(None))), revision: 0 };
+                let send_again = peer::Proposed {
+                    result: Some(peer::proposed::Result::NotLeader(not_leader(None))),
+                    ..Default::default()
+                };
                 Some(Body::Proposed(peer::ProposeResponse { answers: vec![send_again; request.bodies.len()] }))
             }
             Body::Propose(request) => {

@@ -249,6 +249,39 @@ pub struct GroupView {
     /// Why members are suspended; set only in the result of a query. It is one of the [`super::AddedFields`].
     #[serde(skip)]
     pub suspensions: BTreeMap<MemberId, String>,
+    /// Whether members are left out because the group exceeds a page. It travels beside the encoding.
+    #[serde(skip)]
+    pub omits_members: bool,
+}
+
+/// Selects a page of a group's members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MembersQuery {
+    /// The group.
+    pub group: GroupName,
+    /// The [`GroupView::last_event`] of the first page; `None` asks for the first page.
+    pub as_of: Option<EventId>,
+    /// Selects members after this one; 0 selects all.
+    pub after: MemberId,
+}
+
+/// The result of a [`MembersQuery`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MembersPage {
+    /// The group with the members of this page.
+    pub view: GroupView,
+    /// Why members of this page are suspended.
+    pub suspensions: BTreeMap<MemberId, String>,
+    /// Whether another page follows.
+    pub more: bool,
+}
+
+impl GroupView {
+    /// Drops the members' metadata, for a reader that only needs to know who they are.
+    pub fn drop_metadata(&mut self) {
+        let empty = Arc::default();
+        self.members.iter_mut().for_each(|member| member.metadata = Arc::clone(&empty));
+    }
 }
 
 /// A member of a group.

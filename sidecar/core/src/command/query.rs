@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entries::Entry;
 use super::fence::Fence;
-use super::group::GroupView;
+use super::group::{GroupView, MembersPage, MembersQuery};
 use super::listing::{ListPage, ListQuery};
 use super::lock::LockView;
 use super::map::{EntryPage, ViewPage, ViewQuery};
@@ -138,6 +138,9 @@ pub enum Query {
     },
     /// A page of a map's entries, as they were at the first page of the listing. Needs machine version 14.
     ViewPage(Box<ViewQuery>),
+    /// A page of a group's members, as they were at the first page; `group_unknown` if there is no group for a first page.
+    /// Needs machine version 14.
+    Members(Box<MembersQuery>),
 }
 
 /// The result of a query.
@@ -197,6 +200,8 @@ pub enum QueryResult {
     ViewPage(Option<Box<ViewPage>>),
     /// Stands for an answer of about this many bytes, for which the reader had no room. It must ask again.
     Withheld(usize),
+    /// A page of a group's members; `None` if the replica does not have that state of the group.
+    Members(Option<Box<MembersPage>>),
 }
 
 impl QueryResult {

@@ -26,11 +26,15 @@ impl MemberView {
     pub(super) fn metadata_bytes(&self) -> usize {
         self.metadata.iter().map(|(key, value)| heap::tree_slot::<(String, String)>() + key.len() + value.len()).sum()
     }
+
+    /// Returns its approximate memory.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.sidecar.0.len() + self.zone.len() + self.metadata_bytes()
+    }
 }
 
 fn members_bytes(members: &[MemberView]) -> usize {
-    let variable = |member: &MemberView| member.sidecar.0.len() + member.zone.len() + member.metadata_bytes();
-    size_of_val(members) + members.iter().map(variable).sum::<usize>()
+    members.iter().map(MemberView::memory_bytes).sum()
 }
 
 impl GroupView {
@@ -67,6 +71,7 @@ impl QueryResult {
             Self::Entries(page) => page.memory_bytes(),
             Self::ViewPage(found) => found.as_ref().map_or(0, |found| found.page.memory_bytes()),
             Self::Group(view) => view.memory_bytes(),
+            Self::Members(found) => found.as_ref().map_or(0, |found| found.view.memory_bytes()),
             Self::Groups(views) => views.iter().map(|view| size_of::<GroupView>() + view.memory_bytes()).sum(),
             Self::Shards(view) => view.memory_bytes(),
             Self::List(page) => {

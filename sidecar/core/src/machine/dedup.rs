@@ -491,6 +491,7 @@ fn view_without_members(view: &GroupView) -> GroupView {
         revision,
         last_event,
         suspensions,
+        omits_members: _,
     } = view;
     GroupView {
         name: name.clone(),
@@ -499,6 +500,7 @@ fn view_without_members(view: &GroupView) -> GroupView {
         releasing: *releasing,
         suspensions: suspensions.clone(),
         members: Vec::new(),
+        omits_members: false,
         config: *config,
         config_revision: *config_revision,
         revision: *revision,

@@ -9,11 +9,12 @@ use super::assignment::Assignment;
 use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, MemberView, Reply};
+use crate::command::{EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, MemberView};
 use crate::ids::{EventId, GroupName, MemberId, Revision, SessionId, Term};
 use crate::validate;
 
 mod commands;
+mod pages;
 mod shards;
 
 /// A member of a group.
@@ -153,12 +154,6 @@ impl Group {
         self.view_of(self.members.values(), revision)
     }
 
-    /// Returns the reply to a member's join. A brief one lists no other member.
-    pub(super) fn join_reply(&self, id: MemberId, is_brief: bool, revision: Revision) -> Reply {
-        let view = if is_brief { self.view_of(self.members.get(&id), revision) } else { self.view(revision) };
-        Reply::Joined(Box::new((id, view)))
-    }
-
     pub(super) fn view_of<'a>(&self, members: impl IntoIterator<Item = &'a Member>, revision: Revision) -> GroupView {
         GroupView {
             name: self.name.clone(),
@@ -171,6 +166,7 @@ impl Group {
             revision,
             last_event: self.last_event,
             suspensions: BTreeMap::new(),
+            omits_members: false,
         }
     }
 

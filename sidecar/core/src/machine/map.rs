@@ -26,7 +26,7 @@ mod commands;
 mod dropped_fences;
 mod lifetimes;
 mod memory;
-mod pinned_views;
+mod pinned_entries;
 mod shard_fences;
 mod task_fences;
 mod transactions;
@@ -35,7 +35,7 @@ mod unissued_tokens;
 pub(super) use dropped_fences::DroppedFence;
 use dropped_fences::DroppedFences;
 use lifetimes::LifetimeIndex;
-pub use pinned_views::PinnedViews;
+pub(super) use pinned_entries::PinnedEntries;
 use task_fences::TaskFences;
 pub(super) use task_fences::{SourceHash, TaskFence};
 

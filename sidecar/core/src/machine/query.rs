@@ -23,6 +23,7 @@ impl Machine {
             Query::List(list) if matches!(list.kind, ListKind::RecordedMaps(_)) => self.check_is_management()?,
             Query::Revision => {}
             Query::Group(_)
+            | Query::Members(_)
             | Query::Terms(_)
             | Query::Shards { .. }
             | Query::Groups
@@ -51,6 +52,7 @@ impl Machine {
                 view.suspensions = group.suspensions.iter().map(|(id, it)| (*id, it.reason.clone())).collect();
                 Ok(QueryResult::Group(Box::new(view)))
             }
+            Query::Members(query) => Ok(QueryResult::Members(self.current_members_page(query)?.map(Box::new))),
             Query::Shards { group, selection } => {
                 let found = self.groups.get(group).ok_or_else(|| group::unknown(group))?;
                 Ok(QueryResult::Shards(Box::new(found.shards_view(selection, self.revision))))

@@ -2,7 +2,7 @@
 
 use super::Machine;
 use crate::command::{PrimitiveView, ShardSelection, WatchScope};
-use crate::ids::{GroupName, Primitive};
+use crate::ids::{GroupName, Primitive, PrimitiveKind};
 
 impl Machine {
     /// Like [`Machine::view`], for a watch of `scope`. A map's view has all its entries, which it shares with the map.
@@ -13,6 +13,10 @@ impl Machine {
             Some(PrimitiveView::Shards(group.shards_view(&selection, self.revision)))
         };
         match scope {
+            WatchScope::Whole | WatchScope::WholeFromLeader if primitive.kind == PrimitiveKind::Group => {
+                let group = self.groups.get(&GroupName::from(name))?;
+                Some(PrimitiveView::Group(group.bounded_view(self.version, self.revision)))
+            }
             WatchScope::Whole | WatchScope::WholeFromLeader | WatchScope::Prefix(_) => self.view(primitive),
             WatchScope::Token(token) => Some(PrimitiveView::Lock(self.lock_view_of(&name.into(), *token))),
             WatchScope::Shards => shards(ShardSelection::All),
@@ -27,7 +31,9 @@ impl Machine {
                 let Some(group) = self.groups.get(&name) else { return self.view(primitive) };
                 let ids = self.sessions.group_members(sidecar, &name);
                 let members = ids.iter().filter_map(|id| group.members.get(id));
-                Some(PrimitiveView::Group(group.view_of(members, self.revision)))
+                let mut view = group.view_of(members, self.revision);
+                view.drop_metadata();
+                Some(PrimitiveView::Group(view))
             }
         }
     }

@@ -81,6 +81,7 @@ impl<'a> Intent<'a> {
             },
             Query::Group(_)
             | Query::Groups
+            | Query::Members(_)
             | Query::Terms(_)
             | Query::Shards { .. }
             | Query::Member { .. }
@@ -268,6 +269,7 @@ pub fn query_target(query: &Query) -> String {
         | Query::WaitingTasks { queue, .. }
         | Query::Schedules { queue, .. } => format!("queue/{queue}"),
         Query::Primitive(PrimitiveAddress { kind, name, .. }) => format!("{kind}/{name}"),
+        Query::Members(query) => format!("group/{}", query.group),
         Query::Groups => "group/*".to_owned(),
         Query::List(list) => match list.kind {
             ListKind::Groups => "group/*".to_owned(),

@@ -128,6 +128,10 @@ impl Partition {
             }
             return Ok(QueryResult::ViewPage(found.map(Box::new)));
         }
+        if let Query::Members(members) = query {
+            let found = replica.views().members_page(machine, members, replica.env.clock.monotonic_ms())?;
+            return Ok(QueryResult::Members(found.map(Box::new)));
+        }
 
         let mut answer = machine.query(query)?;
         if let QueryResult::EndingEntry(found) = &mut answer {

@@ -8,11 +8,13 @@ use coterie_core::command::{
 use coterie_core::registry::{Replication, ReplicationOptions};
 use coterie_core::{MemberId, QueueId, Rejection, Revision};
 use coterie_proto::v1;
+use coterie_replication::ReadKind;
 
 use crate::applications::presence::SelfState;
 use crate::base::lineage::Lineage;
 use crate::base::rejections::invalid;
 use crate::base::session_state::SessionState;
+use crate::routing::router::group_reads::GroupRead;
 
 /// How fresh the result of a read is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +68,7 @@ pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v
         revision,
         last_event: _,
         suspensions,
+        omits_members: _,
     } = view;
     let (consistency, stale_ms) = match freshness {
         Freshness::Linearizable => (v1::Consistency::Linearizable, 0),
@@ -90,7 +93,20 @@ pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v
         releasing: *releasing,
         consistency: consistency.into(),
         stale_ms,
+        next_page: String::new(),
+        continues: false,
     }
+}
+
+/// Converts a group or one of its pages.
+pub fn group_page(read: &GroupRead, partition_group: &str, kind: ReadKind) -> v1::Group {
+    let freshness = match kind {
+        ReadKind::Linearizable => Freshness::Linearizable,
+        ReadKind::Leased => Freshness::Leased,
+        ReadKind::Stale => Freshness::Stale { stale_ms: read.stale_ms },
+    };
+    let next_page = read.next.map(|cursor| cursor.to_string()).unwrap_or_default();
+    v1::Group { next_page, continues: read.continues, ..group(&read.view, partition_group, freshness) }
 }
 
 /// Converts a member of a group that `leader` leads.
@@ -296,6 +312,7 @@ mod tests {
             revision: Revision(8),
             last_event: EventId { revision: Revision(8), ordinal: 1 },
             suspensions: [].into(),
+            omits_members: false,
         }
     }
 

@@ -7,9 +7,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason, WatchScope};
-use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId};
+use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason};
+use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId, Rejection};
 use coterie_proto::v1;
+use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
@@ -19,9 +20,11 @@ use super::fan_out::FanOut;
 use super::shard_feed;
 use crate::applications::presence::state::position_of;
 use crate::applications::presence::{MembershipEnd, MembershipGuard, OwnedShards, SelfState};
+use crate::base::deadline::Deadline;
 use crate::base::limits::{BACKOFF_MS_MAX, STALE_MS};
 use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
+use crate::routing::router::group_reads::{GroupRead, MemberSelection, PageCursor};
 use crate::routing::watch::{Watch, WatchUpdate};
 use crate::services::api::backend::Backend;
 use crate::services::api::watch_permit::WatchPermit;
@@ -108,8 +111,10 @@ pub struct GroupFeed {
     order: EventOrder,
     /// Whether the watched replica has not heard from its leader for too long.
     suspended: bool,
-    /// Whether views list only the leader.
-    is_brief: bool,
+    /// The members that a view lists.
+    selection: MemberSelection,
+    /// The rest of the view that is being sent.
+    next_page: Option<Box<(PageCursor, ReadKind, ViewKind)>>,
     /// Whether the feed is part of a join stream, which a denial must not end.
     has_member: bool,
     is_finished: bool,
@@ -134,8 +139,7 @@ impl GroupFeed {
         member: Option<watch::Receiver<SelfState>>,
         fan_out: &FanOut,
     ) -> Self {
-        let (lineage, is_brief) = (watch.lineage(), *watch.scope() == WatchScope::Election);
-        let has_member = member.is_some();
+        let (lineage, has_member) = (watch.lineage(), member.is_some());
         let items = fan_out.pace(group_updates(watch, member, order.at), changes_members);
         Self {
             backend,
@@ -145,17 +149,26 @@ impl GroupFeed {
             lineage,
             order,
             suspended: false,
-            is_brief,
+            selection: MemberSelection::All,
+            next_page: None,
             has_member,
             is_finished: false,
         }
     }
 
-    /// Returns the message that carries a view of the group.
-    pub fn view_message(&self, view: &GroupView, freshness: Freshness, kind: ViewKind) -> v1::GroupEvent {
-        let mut group = convert::group(view, self.partition.group.as_str(), freshness);
-        group.members.retain(|member| !self.is_brief || Some(MemberId(member.id)) == view.leader);
-        v1::GroupEvent { id: self.lineage.id(position_of(view)), revision: view.revision.0, kind: Some(kind(group)) }
+    /// Makes views list only the leader, or come in pages.
+    pub fn selecting(self, selection: MemberSelection) -> Self {
+        Self { selection, ..self }
+    }
+
+    /// Returns the message that carries a view of the group, or a page of it. The feed sends the further pages next.
+    pub fn send_view(&mut self, read: &GroupRead, kind: ReadKind, change: ViewKind) -> v1::GroupEvent {
+        self.order.view(&read.view);
+        self.next_page = read.next.map(|cursor| Box::new((cursor, kind, change)));
+
+        let group = convert::group_page(read, self.partition.group.as_str(), kind);
+        let id = if read.next.is_none() { self.lineage.id(position_of(&read.view)) } else { String::new() };
+        v1::GroupEvent { id, revision: read.view.revision.0, kind: Some(change(group)) }
     }
 
     /// Turns the feed into a stream, which holds `permit` until it is dropped.
@@ -168,6 +181,11 @@ impl GroupFeed {
 
     /// Returns the next message, or `None` after the group was deleted or when the process stops.
     async fn next(&mut self) -> Option<PositionedEvent> {
+        if let Some(rest) = self.next_page.take() {
+            let event = Box::pin(self.send_page(*rest)).await?;
+            return Some(PositionedEvent { event, at: self.order.at.unwrap_or_default() });
+        }
+
         while !self.is_finished {
             let item = tokio::select! {
                 biased;
@@ -179,6 +197,10 @@ impl GroupFeed {
                 continue;
             }
             let event = match self.order.admit(&item) {
+                OrderVerdict::Send if omits_members(&item) => {
+                    self.order = EventOrder::default();
+                    self.verify().await
+                }
                 OrderVerdict::Send => self.send(item),
                 OrderVerdict::Skip => None,
                 OrderVerdict::Verify => self.verify().await,
@@ -193,8 +215,8 @@ impl GroupFeed {
     fn send(&mut self, item: WatchUpdate<GroupView>) -> Option<v1::GroupEvent> {
         use v1::group_event::Kind;
         Some(match item {
-            WatchUpdate::Snapshot(view) => self.send_view(&view, watched_freshness(self.suspended), Kind::Snapshot),
-            WatchUpdate::Resync(Some(view)) => self.send_view(&view, watched_freshness(self.suspended), Kind::Resync),
+            WatchUpdate::Snapshot(view) => self.send_watched(view, Kind::Snapshot),
+            WatchUpdate::Resync(Some(view)) => self.send_watched(view, Kind::Resync),
             WatchUpdate::Resync(None) => self.send_gone(),
             WatchUpdate::Event(event) => {
                 self.order.event(event.id, &event.kind);
@@ -210,9 +232,17 @@ impl GroupFeed {
         })
     }
 
-    fn send_view(&mut self, view: &GroupView, freshness: Freshness, kind: ViewKind) -> v1::GroupEvent {
-        self.order.view(view);
-        self.view_message(view, freshness, kind)
+    /// Sends a view from the watched replica, which lags at least as long as its leader has been silent.
+    fn send_watched(&mut self, view: GroupView, change: ViewKind) -> v1::GroupEvent {
+        let stale_ms = if self.suspended { STALE_MS } else { 0 };
+        self.send_view(&GroupRead::complete(view, stale_ms), ReadKind::Stale, change)
+    }
+
+    /// Returns `None` if the page cannot be read. The watch then ends, and its reader starts the view again.
+    async fn send_page(&mut self, (cursor, kind, change): (PageCursor, ReadKind, ViewKind)) -> Option<v1::GroupEvent> {
+        let (page, deadline) = (MemberSelection::Page(Some(cursor)), Deadline::for_request(&self.backend.env));
+        let read = self.backend.router.read_group(&self.partition, &self.group, page, kind, deadline).await.ok()?;
+        Some(self.send_view(&read, kind, change))
     }
 
     fn send_gone(&mut self) -> v1::GroupEvent {
@@ -223,14 +253,16 @@ impl GroupFeed {
     /// Reads the group from the partition's leader, and sends nothing until that succeeds.
     async fn verify(&mut self) -> Option<v1::GroupEvent> {
         loop {
-            match self.backend.router.read_group(&self.partition, &self.group).await {
+            match self.backend.router.find_group(&self.partition, &self.group, self.selection).await {
                 // The replica lags, and its missing events will follow.
-                Ok(Some(view)) if self.order.at.is_some_and(|at| position_of(&view) >= at) => return None,
-                Ok(Some(view)) => {
-                    return Some(self.send_view(&view, Freshness::Linearizable, v1::group_event::Kind::Resync));
+                Ok(Some(read)) if self.order.at.is_some_and(|at| position_of(&read.view) >= at) => return None,
+                Ok(Some(read)) => {
+                    return Some(self.send_view(&read, ReadKind::Linearizable, v1::group_event::Kind::Resync));
                 }
                 Ok(None) => return Some(self.send_gone()),
-                Err(rejection) if rejection.code == ErrorCode::Forbidden && !self.has_member => {
+                Err(Rejection { code, .. })
+                    if code == ErrorCode::TooLarge || (code == ErrorCode::Forbidden && !self.has_member) =>
+                {
                     self.is_finished = true;
                     return None;
                 }
@@ -271,9 +303,8 @@ fn changes_members(item: &WatchUpdate<GroupView>) -> bool {
     matches!(event.kind, EventKind::Group(GroupEvent::Joined(_) | GroupEvent::Left { .. } | GroupEvent::Updated(_)))
 }
 
-/// Returns the freshness of a view from a watched replica. It lags at least as long as its leader has been silent.
-fn watched_freshness(suspended: bool) -> Freshness {
-    Freshness::Stale { stale_ms: if suspended { STALE_MS } else { 0 } }
+fn omits_members(item: &WatchUpdate<GroupView>) -> bool {
+    matches!(item, WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view)) if view.omits_members)
 }
 
 /// Wraps a view as a snapshot or a resync.
@@ -543,6 +574,7 @@ mod tests {
             revision: Revision(revision),
             last_event: id(revision, 0),
             suspensions: [].into(),
+            omits_members: false,
         }
     }
 
@@ -618,12 +650,6 @@ mod tests {
         assert_eq!(membership_end(&Kind::Deleted(v1::Deleted {}), MemberId(4)), Some(MembershipEnd::Gone));
         assert_eq!(membership_end(&Kind::Resync(v1::Group::default()), MemberId(4)), Some(MembershipEnd::Gone));
         assert_eq!(membership_end(&Kind::Term(3), MemberId(4)), None);
-    }
-
-    #[test]
-    fn d12_a_view_of_a_watched_replica_is_not_called_linearizable() {
-        assert_eq!(watched_freshness(false), Freshness::Stale { stale_ms: 0 });
-        assert_eq!(watched_freshness(true), Freshness::Stale { stale_ms: STALE_MS });
     }
 
     #[test]

@@ -130,7 +130,8 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
 
     async fn read(&self, group: &str, consistency: v1::Consistency) -> CallResult<v1::Group> {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
-        let message = v1::GetGroupRequest { group, partition_group, consistency: consistency.into() };
+        let message =
+            v1::GetGroupRequest { group, partition_group, consistency: consistency.into(), page: String::new() };
         Ok(self.groups().get(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 

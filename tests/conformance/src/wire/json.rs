@@ -60,6 +60,8 @@ pub(super) fn group(value: &Value) -> v1::Group {
         config_revision: number(value, "config_revision"),
         revision: number(value, "revision"),
         releasing: flag(value, "releasing"),
+        next_page: value["next_page"].as_str().unwrap_or_default().to_owned(),
+        continues: value["continues"] == true,
         consistency: match text(value, "consistency").as_str() {
             "linearizable" => v1::Consistency::Linearizable.into(),
             "leased" => v1::Consistency::Leased.into(),

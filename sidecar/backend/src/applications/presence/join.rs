@@ -19,6 +19,7 @@ use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
 use crate::base::retry::Backoff;
 use crate::routing::location::GroupAddress;
+use crate::routing::router::group_reads::{GroupRead, MemberSelection};
 
 /// A join as a claim on the session.
 struct JoinClaim {
@@ -156,8 +157,8 @@ impl Presences {
     async fn find_orphans(&self, address: &GroupAddress, session: SessionId) -> Vec<MemberId> {
         let mut backoff = Backoff::default();
         let view = loop {
-            match self.0.router.read_group(&address.0, &address.1).await {
-                Ok(Some(view)) => break view,
+            match self.0.router.find_group(&address.0, &address.1, MemberSelection::Outline).await {
+                Ok(Some(GroupRead { view, .. })) => break view,
                 Err(rejection) if !is_already_gone(rejection.code) => {
                     tracing::debug!(group = %address.1, %rejection, "search for orphaned group members failed");
                 }

@@ -16,6 +16,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::state::GroupState;
 use crate::base::limits::{BACKOFF_MS_MAX, BACKOFF_MS_MIN};
 use crate::routing::router::Router;
+use crate::routing::router::group_reads::{GroupRead, MemberSelection};
 use crate::routing::watch::WatchUpdate;
 
 /// Keeps a local copy of a group's state. Its watch runs until the reflector is dropped.
@@ -173,8 +174,8 @@ impl ReflectedGroup {
 
     /// Asks the partition's leader whether the group exists, because a lagging replica may not know it yet.
     async fn confirm_exists(&self) -> bool {
-        match self.router.read_group(&self.partition, &self.group).await {
-            Ok(Some(view)) => {
+        match self.router.find_group(&self.partition, &self.group, MemberSelection::Outline).await {
+            Ok(Some(GroupRead { view, .. })) => {
                 let (view, now_ms) = (own_part(view, &self.router), self.env.clock.monotonic_ms());
                 self.group_state.send_if_modified(|group_state| group_state.apply_view(&view, now_ms));
                 true

@@ -12,6 +12,7 @@ use super::membership::Membership;
 use super::{Presences, is_already_gone};
 use crate::base::deadline::Deadline;
 use crate::routing::location::GroupAddress;
+use crate::routing::router::group_reads::MemberSelection;
 
 /// When dropped, completes the release of a member that is still elected.
 struct ReleaseCompletion<'a> {
@@ -49,7 +50,8 @@ impl Presences {
 
         // The reflector may lag, but a term has only one leader.
         if !members.iter().any(|membership| membership.elected() == (true, term)) {
-            match self.0.router.read_group(partition, group).await? {
+            let read = self.0.router.find_group(partition, group, MemberSelection::Page(None)).await?;
+            match read.map(|page| GroupView { omits_members: page.next.is_some(), ..page.view }) {
                 Some(view) if view.term < term => return Ok((view.revision, Reply::Group(Box::new(view)))),
                 Some(view) if view.term == term => {
                     check_leads_here(group, &view, &members)?;

@@ -44,6 +44,7 @@ fn view(revision: u64, leader: Option<MemberId>, members: &[MemberId]) -> GroupV
         revision: Revision(revision),
         last_event: id(revision, 2),
         suspensions: [].into(),
+        omits_members: false,
     }
 }
 

@@ -54,11 +54,9 @@ pub(super) fn viewed_group(command: &Command) -> Option<&GroupName> {
         op,
         GroupOp::Create { .. }
             | GroupOp::Configure { .. }
-            | GroupOp::SetMetadata { .. }
             | GroupOp::StepDown { .. }
             | GroupOp::Promote { .. }
             | GroupOp::Evict { .. }
-            | GroupOp::SetCandidate { .. }
     );
     is_viewed.then_some(name)
 }

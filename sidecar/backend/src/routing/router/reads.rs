@@ -4,10 +4,10 @@
 //! replica withholds what does not fit and names its size. The reader then waits for room, and asks again. The reservation
 //! ends when the answer is returned, and the API charges its encoding from there on.
 
-use coterie_core::command::{GroupView, Query, QueryResult};
+use coterie_core::command::{Query, QueryResult};
 use coterie_core::limits::{SMALL_ANSWER_BYTES, VALUE_BYTES_MAX};
 use coterie_core::routing::primitive_of_query;
-use coterie_core::{ErrorCode, GroupName, PartitionId, Rejection};
+use coterie_core::{ErrorCode, PartitionId, Rejection};
 use coterie_env::{Budget, Charge};
 use coterie_replication::{Partition, Read, ReadKind};
 
@@ -15,7 +15,7 @@ use super::Router;
 use super::generations::RouteGeneration;
 use super::route::{AttemptTarget, ReadTerms};
 use crate::base::deadline::Deadline;
-use crate::base::rejections::{check_answer_size, no_room, unexpected_reply};
+use crate::base::rejections::{check_answer_size, no_room};
 
 /// A first attempt reserves this fraction of the free budget.
 const SHARE_DIVISOR: usize = 8;
@@ -104,17 +104,6 @@ impl Router {
     /// Runs a stale read on the local replica. Returns `None` without one that has caught up.
     pub fn read_locally(&self, partition: &PartitionId, query: &Query) -> Option<Result<Read, Rejection>> {
         self.0.partitions.get(partition).filter(Partition::has_caught_up).map(|local| local.read_stale(query))
-    }
-
-    /// Reads a group linearizably. Returns `None` if it does not exist.
-    pub async fn read_group(&self, partition: &PartitionId, group: &GroupName) -> Result<Option<GroupView>, Rejection> {
-        let (query, deadline) = (Query::Group(group.clone()), Deadline::for_request(&self.0.env));
-        match self.read(partition, query, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {
-            Ok(QueryResult::Group(view)) => Ok(Some(*view)),
-            Ok(_) => Err(unexpected_reply("reading a group")),
-            Err(rejection) if rejection.code == ErrorCode::GroupUnknown => Ok(None),
-            Err(rejection) => Err(rejection),
-        }
     }
 
     /// Reads a batch from a partition. Returns one result for each query, in order. Large ones may be

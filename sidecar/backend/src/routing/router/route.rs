@@ -300,7 +300,12 @@ impl Router {
         let no_result = || AttemptResult::Unknown(format!("{member} sent no result"));
         let results = answers.into_iter().map(|answer| match answer.result {
             Some(peer::proposed::Result::Outcome(bytes)) => match command::decode::<Outcome>("outcome", &bytes) {
-                Ok(outcome) => AttemptResult::Done((Revision(answer.revision), outcome)),
+                Ok(mut outcome) => {
+                    if let Some(view) = command::group_in(&mut outcome) {
+                        view.omits_members = answer.omits_members;
+                    }
+                    AttemptResult::Done((Revision(answer.revision), outcome))
+                }
                 Err(error) => AttemptResult::Unknown(error.to_string()),
             },
             Some(peer::proposed::Result::NotLeader(elsewhere)) => not_leader_of(elsewhere),

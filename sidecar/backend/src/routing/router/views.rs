@@ -3,7 +3,7 @@
 //! The first page was as fresh as its reader asked, and a view never changes. So any replica that has the view may serve a
 //! later page, without a leader.
 
-use coterie_core::command::{Query, QueryResult, ViewPage, ViewQuery};
+use coterie_core::command::{Query, QueryResult};
 use coterie_core::routing::primitive_of_query;
 use coterie_core::{MemberName, PartitionId, Rejection};
 use coterie_replication::{Read, ReadKind};
@@ -12,17 +12,15 @@ use super::Router;
 use super::generations::RouteGeneration;
 use super::route::{AttemptResult, AttemptTarget, ReadTerms};
 use crate::base::deadline::Deadline;
-use crate::base::rejections::unexpected_reply;
 
 impl Router {
-    /// Reads a later page of a listing. Returns `None` if no replica that responds has its view.
+    /// Reads a later page of a map or a group. The result has no page if no replica that responds has its view.
     pub async fn read_view(
         &self,
         partition: &PartitionId,
-        query: ViewQuery,
+        query: &Query,
         deadline: Deadline,
-    ) -> Result<Option<Box<ViewPage>>, Rejection> {
-        let query = &Query::ViewPage(Box::new(query));
+    ) -> Result<QueryResult, Rejection> {
         let route = &RouteGeneration::default();
         let read = |bytes_max| async move {
             let attempt = |member: MemberName, _, _| {
@@ -33,10 +31,7 @@ impl Router {
             self.route_all(partition, deadline, 1, attempt).await.pop().expect("one result for each request")
         };
 
-        match self.until_it_fits(None, deadline, read).await?.answer {
-            QueryResult::ViewPage(page) => Ok(page),
-            _ => Err(unexpected_reply("reading a page of a map")),
-        }
+        Ok(self.until_it_fits(None, deadline, read).await?.answer)
     }
 
     /// Asks the replicas in the order in which they may have served the first page: the local one, the leader, the others.
@@ -61,7 +56,11 @@ impl Router {
                 false => self.query_member(&target, queries, terms, budget, deadline.span()).await,
             };
             match results.pop() {
-                Some(AttemptResult::Done(read)) if read.answer == QueryResult::ViewPage(None) => missing = Some(read),
+                Some(AttemptResult::Done(read))
+                    if matches!(read.answer, QueryResult::ViewPage(None) | QueryResult::Members(None)) =>
+                {
+                    missing = Some(read)
+                }
                 Some(result @ (AttemptResult::Done(_) | AttemptResult::Rejected(_))) => return result,
                 Some(AttemptResult::NotLeader(_) | AttemptResult::Unknown(_) | AttemptResult::Unavailable(_))
                 | None => {}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coterie_core::Revision;
 use coterie_core::command::{
-    self, AddedFields as _, Entries, EntryPage, Event, FieldSet, MapView, PrimitiveView, WatchScope,
+    self, AddedFields as _, Entries, EntryPage, Event, FieldSet, GroupView, MapView, PrimitiveView, WatchScope,
 };
 use coterie_proto::peer;
 use coterie_replication::WatchItem;
@@ -41,7 +41,8 @@ impl PeerWatchFrame {
         } else {
             Vec::new()
         };
-        peer::WatchFrame { frame: command::encode(&self).into(), sequences: sequences.into() }
+        let omits_members = self.group().is_some_and(|view| view.omits_members);
+        peer::WatchFrame { frame: command::encode(&self).into(), sequences: sequences.into(), omits_members }
     }
 
     /// Decodes the output of [`PeerWatchFrame::encode`].
@@ -49,11 +50,20 @@ impl PeerWatchFrame {
     /// # Errors
     /// The bytes are malformed.
     pub fn decode(message: &peer::WatchFrame) -> Result<Self, command::Error> {
-        let mut frame = command::decode("watch frame", &message.frame)?;
+        let mut frame: Self = command::decode("watch frame", &message.frame)?;
         if let Self::Event(event) = &mut frame {
             event.decode_added_fields(FieldSet::Version12, &message.sequences)?;
         }
+        if let Some(view) = frame.group() {
+            view.omits_members = message.omits_members;
+        }
         Ok(frame)
+    }
+
+    fn group(&mut self) -> Option<&mut GroupView> {
+        let (Self::Snapshot(view) | Self::Resync(Some(view))) = self else { return None };
+        let PrimitiveView::Group(view) = view else { return None };
+        Some(view)
     }
 
     /// Returns the approximate memory of what the frame carries.

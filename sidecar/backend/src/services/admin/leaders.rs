@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::limits;
 use crate::routing::router::Router;
+use crate::routing::router::group_reads::MemberSelection;
 use crate::routing::watch::{Watch, WatchUpdate};
 
 /// Streams the current leader and every change, until the process stops. A group that does not exist has no leader.
@@ -64,10 +65,10 @@ impl LeaderWatch {
                 (self.partition, self.watch) = (location.partition, None);
             }
             // Read from the partition's leader after each event, because the watched replica may lag.
-            let read = self.router.read_group(&self.partition, &self.group).await;
+            let read = self.router.find_group(&self.partition, &self.group, MemberSelection::Leader).await;
             let is_known = matches!(read, Ok(Some(_)));
-            if let Ok(view) = read {
-                let leader = view.as_ref().map(leader_of).unwrap_or_default();
+            if let Ok(read) = read {
+                let leader = read.map(|read| leader_of(&read.view)).unwrap_or_default();
                 if self.last_sent.as_ref() != Some(&leader) {
                     self.last_sent = Some(leader.clone());
                     return leader;

@@ -518,8 +518,9 @@ mod tests {
 
             let outcome: Outcome = Err(Rejection::new(code, "rejected"));
             let result = Some(peer::proposed::Result::Outcome(command::encode(&outcome).into()));
-            let response =
-                Body::Proposed(peer::ProposeResponse { answers: vec![peer::Proposed { revision: 1, result }] });
+            let response = Body::Proposed(peer::ProposeResponse {
+                answers: vec![peer::Proposed { revision: 1, result, omits_members: false }],
+            });
             let respond = async { link.0.deliver(vec![Frame { id: frames[0].id, body: Some(response.clone()) }]) };
             let (retried, ()) = tokio::join!(biased; link.call(upload.clone(), LONG), respond);
 

@@ -26,7 +26,7 @@ pub(crate) fn not_delivered(rejection: &Rejection) -> peer::Messaged {
 
 pub(crate) fn not_proposed(count: usize, rejection: &Rejection) -> peer::ProposeResponse {
     let result = Some(peer::proposed::Result::Failure(failure(rejection)));
-    peer::ProposeResponse { answers: vec![peer::Proposed { result, revision: 0 }; count] }
+    peer::ProposeResponse { answers: vec![peer::Proposed { result, ..Default::default() }; count] }
 }
 
 pub(crate) fn not_queried(rejection: &Rejection) -> peer::QueryResponse {

@@ -325,7 +325,7 @@ mod tests {
             match call {
                 Body::Propose(request) => {
                     self.gate.acquire().await.expect("it is never closed").forget();
-                    let answers = vec![peer::Proposed { revision: request.timeout_ms, result: None }];
+                    let answers = vec![peer::Proposed { revision: request.timeout_ms, ..Default::default() }];
                     Some(Body::Proposed(peer::ProposeResponse { answers }))
                 }
                 Body::Query(_) => {

@@ -13,10 +13,18 @@ impl Machine {
                 // that it left.
                 let group = self.groups.get(&stored.name).filter(|group| group.members.contains_key(&member));
                 let is_brief = matches!(command, Command::Group { name: _, op: GroupOp::JoinBrief { .. } });
-                Ok(group.map_or(Reply::Joined(joined), |group| group.join_reply(member, is_brief, self.revision)))
+                Ok(group.map_or(Reply::Joined(joined), |group| {
+                    group.join_reply(member, is_brief, self.version, self.revision)
+                }))
             }
             Ok(Reply::Group(stored)) => {
-                let now = self.group(&stored.name);
+                let now = self.groups.get(&stored.name).map(|group| match command {
+                    Command::Group {
+                        name: _,
+                        op: GroupOp::SetMetadata { member, .. } | GroupOp::SetCandidate { member, .. },
+                    } => group.member_view(*member, self.revision),
+                    _ => group.bounded_view(self.version, self.revision),
+                });
                 Ok(Reply::Group(now.map_or(stored, Box::new)))
             }
             Ok(Reply::LockRequest(stored)) => {

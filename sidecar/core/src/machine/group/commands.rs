@@ -67,8 +67,11 @@ impl Machine {
                     group.configure(context, *config, *if_config_revision, *if_term)
                 })
             }
-            GroupOp::SetMetadata { member, metadata, if_term } => self
-                .with_group(context, name, |group, context| group.set_metadata(context, *member, metadata, *if_term)),
+            GroupOp::SetMetadata { member, metadata, if_term } => {
+                let group = self.existing_group(name)?;
+                group.set_metadata(context, *member, metadata, *if_term)?;
+                Ok(Reply::Group(Box::new(group.member_view(*member, context.revision))))
+            }
             GroupOp::StepDown { if_term, reason } => self.with_group(context, name, |group, context| {
                 validate::label("reason", reason)?;
                 group.check_term_is(*if_term)?;
@@ -105,7 +108,9 @@ impl Machine {
             }
             GroupOp::Resume(member) => self.existing_group(name)?.resume(context, *member).map(|()| Reply::Done),
             GroupOp::SetCandidate { member, candidate } => {
-                self.with_group(context, name, |group, context| group.set_candidate(context, *member, *candidate))
+                let group = self.existing_group(name)?;
+                group.set_candidate(context, *member, *candidate)?;
+                Ok(Reply::Group(Box::new(group.member_view(*member, context.revision))))
             }
         }
     }
@@ -166,7 +171,7 @@ impl Machine {
     ) -> Outcome {
         let group = self.existing_group(name)?;
         change(group, context)?;
-        Ok(Reply::Group(Box::new(group.view(context.revision))))
+        Ok(group_reply(group, context))
     }
 
     fn create_group(&mut self, context: &mut ApplyContext, name: &GroupName, config: Option<GroupConfig>) -> Outcome {
@@ -230,7 +235,7 @@ impl Machine {
         self.sessions.attach(joining.session, SessionResource::Member(name.clone(), id));
         group.emit(context, GroupEvent::Joined(view));
         group.elect(context);
-        Ok(group.join_reply(id, joining.is_brief, context.revision))
+        Ok(group.join_reply(id, joining.is_brief, context.version, context.revision))
     }
 
     fn leave(&mut self, context: &mut ApplyContext, name: &GroupName, id: MemberId) -> Outcome {
@@ -254,7 +259,7 @@ impl Machine {
 }
 
 fn group_reply(group: &Group, context: &ApplyContext) -> Reply {
-    Reply::Group(Box::new(group.view(context.revision)))
+    Reply::Group(Box::new(group.bounded_view(context.version, context.revision)))
 }
 
 fn exists_differently(group: &Group) -> Rejection {

@@ -97,6 +97,8 @@ mod tests {
             releasing: false,
             consistency: v1::Consistency::Linearizable.into(),
             stale_ms: 0,
+            next_page: String::new(),
+            continues: false,
         };
         let expected = json!({
             "name": "g", "partition_group": "data", "term": "18446744073709551615", "leader": "4", "releasing": false,

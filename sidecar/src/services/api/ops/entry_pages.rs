@@ -133,7 +133,8 @@ impl Ops {
         let query = ViewQuery { listing: view.listing, as_of: Some(view.last_event), ..query };
         if router.lineage(partition)? == view.lineage {
             self.require_version("view: a listing at one revision", version::PINNED_VIEWS)?;
-            if let Some(page) = router.read_view(partition, query, deadline).await? {
+            let found = router.read_view(partition, &Query::ViewPage(Box::new(query)), deadline).await?;
+            if let QueryResult::ViewPage(Some(page)) = found {
                 return Ok(view.response(*page));
             }
         }

@@ -16,11 +16,15 @@ use crate::applications::presence::{JoinParams, MemberOptions, MembershipGuard, 
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
+use crate::routing::router::group_reads::{GroupRead, MemberSelection, PageCursor};
 use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert::{self, Freshness};
 use crate::services::api::feed::{self, EventOrder, GroupFeed, JoinFeed, ViewKind};
 use crate::services::api::watch_permit::WatchPermit;
+
+/// The `page` that starts to read a group in pages.
+const FIRST_PAGE: &str = "first";
 
 impl Ops {
     /// Creates a group.
@@ -48,10 +52,10 @@ impl Ops {
         caller: &Caller,
         request: &v1::GetGroupRequest,
     ) -> Result<v1::Group> {
-        let kind = read_kind(request.consistency)?;
+        let (kind, selection) = (read_kind(request.consistency)?, page_selection(&request.page)?);
         let location = self.locate_group(&request.group, &request.partition_group, caller.deadline).await?;
-        let (view, freshness) = self.read(&location, kind, caller.deadline).await?;
-        Ok(convert::group(&view, location.partition.group.as_str(), freshness))
+        let read = self.read(&location, selection, kind, caller.deadline).await?;
+        Ok(convert::group_page(&read, location.partition.group.as_str(), kind))
     }
 
     /// Lists a group's recent terms.
@@ -81,7 +85,10 @@ impl Ops {
                 convert::nonzero("if_config_revision", request.if_config_revision)?.map(Revision);
             let partial = requested.release_timeout_ms.is_none() || requested.max_members.is_none();
             let current = if partial {
-                let (view, _) = self.read(&location, ReadKind::Linearizable, caller.deadline).await?;
+                let view = self
+                    .read(&location, MemberSelection::Page(None), ReadKind::Linearizable, caller.deadline)
+                    .await?
+                    .view;
                 if_config_revision = if_config_revision.or(Some(view.config_revision));
                 view.config
             } else {
@@ -166,11 +173,29 @@ impl Ops {
         let _ = tokio::time::timeout(wait_limit, self.inner.fan_out.admit_join()).await;
 
         let deadline = join.deadline;
-        let joined = self.backend().presences.join(join).await?;
+        let mut joined = self.backend().presences.join(join).await?;
+        if joined.1.omits_members {
+            joined.1 = Box::pin(self.read_after_join(&joined, deadline)).await?;
+        }
         if let Some(claim) = claim {
             Box::pin(self.take_shards_after_join(&joined, claim, deadline)).await?;
         }
         Ok(joined)
+    }
+
+    /// Reads the members that the reply to a join has left out.
+    async fn read_after_join(
+        &self,
+        (membership, reply): &(MembershipGuard, GroupView),
+        deadline: Deadline,
+    ) -> Result<GroupView> {
+        let (router, partition) = (&self.backend().router, membership.partition());
+        let read = router.read_group(partition, &reply.name, MemberSelection::All, ReadKind::Linearizable, deadline);
+        let view = read.await?.view;
+        if view.members.iter().all(|member| member.id != membership.id()) {
+            return Err(member_gone(membership.id().0, reply.name.as_str()));
+        }
+        Ok(view)
     }
 
     /// Renews the lease of a local membership.
@@ -268,17 +293,21 @@ impl Ops {
                 let states = self.backend().presences.watch_member(&address, member)?;
                 return Ok(feed::self_events(self.backend(), states, permit));
             }
-            let scope = if request.brief { WatchScope::Election } else { WatchScope::Whole };
+            let selection = match (request.brief, request.paged) {
+                (true, _) => MemberSelection::Leader,
+                (false, true) => MemberSelection::Page(None),
+                (false, false) => MemberSelection::All,
+            };
             if request.after.is_empty() {
-                return self.watch_from_now(&location, scope, Change::Snapshot, permit, caller.deadline).await;
+                return self.watch_from_now(&location, selection, Change::Snapshot, permit, caller.deadline).await;
             }
             let after =
                 self.backend().router.resume_position(&location.partition, &request.after, caller.deadline).await?;
             if after.is_some() {
-                let events = self.events(&location, scope, after, EventOrder::after(after, None)).await?;
+                let events = self.events(&location, selection, after, EventOrder::after(after, None)).await?;
                 return Ok(events.into_stream(permit));
             }
-            match self.watch_from_now(&location, scope, Change::Resync, permit, caller.deadline).await {
+            match self.watch_from_now(&location, selection, Change::Resync, permit, caller.deadline).await {
                 Err(rejection) if rejection.code == ErrorCode::GroupUnknown => {
                     Ok(stream::once(std::future::ready(feed::gone())).boxed())
                 }
@@ -293,25 +322,26 @@ impl Ops {
     async fn watch_from_now(
         &self,
         location: &PrimitiveLocation,
-        scope: WatchScope,
-        kind: ViewKind,
+        selection: MemberSelection,
+        change: ViewKind,
         permit: WatchPermit,
         deadline: Deadline,
     ) -> Result<BoxStream<'static, v1::GroupEvent>> {
-        let read = match scope {
-            WatchScope::Election => Box::pin(self.read_election(location, self.half_deadline(deadline))).await,
-            _ => self.read(location, ReadKind::Linearizable, self.half_deadline(deadline)).await,
+        let read = match selection {
+            MemberSelection::Leader => Box::pin(self.read_election(location, self.half_deadline(deadline))).await,
+            _ => self.read(location, selection, ReadKind::Linearizable, self.half_deadline(deadline)).await,
         };
-        let (view, freshness) = match read {
-            Err(rejection) if is_unanswered(&rejection) => self
-                .read(location, ReadKind::Stale, deadline)
-                .await
-                .map_err(|rejection| unconfirmed_absence(rejection, location))?,
-            read => read?,
+        let (read, kind) = match read {
+            Err(rejection) if is_unanswered(&rejection) => {
+                let stale = self.read(location, selection, ReadKind::Stale, deadline).await;
+                (stale.map_err(|rejection| unconfirmed_absence(rejection, location))?, ReadKind::Stale)
+            }
+            read => (read?, ReadKind::Linearizable),
         };
-        let at = Some(position_of(&view));
-        let events = self.events(location, scope, at, EventOrder::after(at, view.leader)).await?;
-        let first = events.view_message(&view, freshness, kind);
+
+        let at = Some(position_of(&read.view));
+        let mut events = self.events(location, selection, at, EventOrder::default()).await?;
+        let first = events.send_view(&read, kind, change);
         Ok(stream::once(std::future::ready(first)).chain(events.into_stream(permit)).boxed())
     }
 
@@ -355,12 +385,12 @@ impl Ops {
     }
 
     /// Reads a group linearizably, and downloads its members only if the watched replica lags.
-    async fn read_election(&self, location: &PrimitiveLocation, deadline: Deadline) -> Result<(GroupView, Freshness)> {
+    async fn read_election(&self, location: &PrimitiveLocation, deadline: Deadline) -> Result<GroupRead> {
         let router = &self.backend().router;
         let committed = router.read(&location.partition, Query::Revision, ReadKind::Linearizable, deadline).await?;
         match self.replica_election(location, self.half_deadline(deadline)).await {
-            Some(view) if view.revision >= committed.revision => Ok((view, Freshness::Linearizable)),
-            Some(_) | None => self.read(location, ReadKind::Linearizable, deadline).await,
+            Some(view) if view.revision >= committed.revision => Ok(GroupRead::complete(view, 0)),
+            Some(_) | None => self.read(location, MemberSelection::Leader, ReadKind::Linearizable, deadline).await,
         }
     }
 
@@ -456,32 +486,34 @@ impl Ops {
     pub(super) async fn read(
         &self,
         location: &PrimitiveLocation,
+        selection: MemberSelection,
         kind: ReadKind,
         deadline: Deadline,
-    ) -> Result<(GroupView, Freshness)> {
-        let query = Query::Group(location.group_name());
-        let read = self.backend().router.read(&location.partition, query, kind, deadline).await?;
-        let freshness = match kind {
-            ReadKind::Linearizable => Freshness::Linearizable,
-            ReadKind::Leased => Freshness::Leased,
-            ReadKind::Stale => Freshness::Stale { stale_ms: read.stale_ms },
-        };
-        match read.answer {
-            QueryResult::Group(view) => Ok((*view, freshness)),
-            _ => Err(unexpected_reply()),
-        }
+    ) -> Result<GroupRead> {
+        self.backend().router.read_group(&location.partition, &location.group_name(), selection, kind, deadline).await
     }
 
     async fn events(
         &self,
         location: &PrimitiveLocation,
-        scope: WatchScope,
+        selection: MemberSelection,
         after: Option<EventId>,
         order: EventOrder,
     ) -> Result<GroupFeed> {
+        let scope = if selection == MemberSelection::Leader { WatchScope::Election } else { WatchScope::Whole };
         let watch = self.backend().router.watch(&location.partition, &location.primitive, scope, after).await?;
         let (partition, group) = (location.partition.clone(), location.group_name());
-        Ok(GroupFeed::new(self.backend().clone(), partition, group, watch, order, None, &self.inner.fan_out))
+        let feed = GroupFeed::new(self.backend().clone(), partition, group, watch, order, None, &self.inner.fan_out);
+        Ok(feed.selecting(selection))
+    }
+}
+
+fn page_selection(page: &str) -> Result<MemberSelection> {
+    let problem = "is neither `first` nor the `next_page` of a page; pass that unchanged, or leave it out";
+    match page {
+        "" => Ok(MemberSelection::All),
+        FIRST_PAGE => Ok(MemberSelection::Page(None)),
+        _ => Ok(MemberSelection::Page(Some(PageCursor::parse(page).ok_or_else(|| invalid("page", problem))?))),
     }
 }
 
@@ -492,16 +524,20 @@ fn join_class(request: &v1::JoinRequest) -> OperationClass {
 /// Returns the changed member from the reply's group.
 fn changed_member(group: v1::Group, member: u64) -> Result<v1::Member> {
     // The reply to a resent request shows the current group, which the member may have left.
-    let gone = || format!("member {member} is no longer in group `{}`: join again", group.name);
-    let found = group.members.iter().find(|other| other.id == member);
-    found.cloned().ok_or_else(|| Rejection::new(ErrorCode::MemberUnknown, gone()))
+    group.members.into_iter().find(|other| other.id == member).ok_or_else(|| member_gone(member, &group.name))
+}
+
+fn member_gone(member: u64, group: &str) -> Rejection {
+    Rejection::new(ErrorCode::MemberUnknown, format!("member {member} is no longer in group `{group}`: join again"))
 }
 
 fn group_of(reply: Reply, location: &PrimitiveLocation) -> Result<v1::Group> {
-    match reply {
-        Reply::Group(view) => Ok(convert::group(&view, location.partition.group.as_str(), Freshness::Linearizable)),
-        _ => Err(unexpected_reply()),
-    }
+    let Reply::Group(view) = reply else { return Err(unexpected_reply()) };
+    let group = convert::group(&view, location.partition.group.as_str(), Freshness::Linearizable);
+    Ok(match view.omits_members {
+        true => v1::Group { members: Vec::new(), next_page: FIRST_PAGE.to_owned(), ..group },
+        false => group,
+    })
 }
 
 /// Builds the response to *Self*. Its term is that of the leading membership, or else the newest known.

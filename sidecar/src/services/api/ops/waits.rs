@@ -18,6 +18,7 @@ use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::base::retry::Backoff;
 use crate::routing::location::PrimitiveLocation;
+use crate::routing::router::group_reads::MemberSelection;
 use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::{ParsedMetadata, TIMEOUT_MS};
 use crate::services::api::map_feed::position_of;
@@ -179,10 +180,10 @@ impl Ops {
 
             loop {
                 let location = ops.locate_group(&group, &partition_group, wait.deadline).await?;
-                let read = ops.read(&location, ReadKind::Linearizable, wait.deadline).await;
+                let read = ops.read(&location, MemberSelection::Outline, ReadKind::Linearizable, wait.deadline).await;
                 wait.begin();
                 let state = match read {
-                    Ok((view, _)) => ops.follow_barrier(&location, view, members, entrant).await,
+                    Ok(read) => ops.follow_barrier(&location, read.view, members, entrant).await,
                     Err(rejection) if rejection.code != ErrorCode::GroupUnknown => return Err(rejection),
                     Err(_) if entrant.is_some() => BarrierState::EntrantLeft,
                     Err(_) => BarrierState::Closed,
@@ -218,6 +219,7 @@ impl Ops {
         while barrier.state() == BarrierState::Closed {
             match watch.next().await.and_then(WatchUpdate::group) {
                 Some(WatchUpdate::Event(event)) if barrier.apply(event.id, &event.kind) => {}
+                Some(WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view))) if view.omits_members => break,
                 Some(WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view))) => barrier.resync(&view),
                 Some(WatchUpdate::Connection(_)) => {}
                 Some(WatchUpdate::Event(_) | WatchUpdate::Resync(None) | WatchUpdate::NewLineage(_)) | None => break,

@@ -1,5 +1,6 @@
 package dev.coterie;
 
+import com.google.protobuf.MessageLite;
 import dev.coterie.internal.Wire;
 import java.util.Collection;
 import java.util.List;
@@ -9,6 +10,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
+import java.util.function.Function;
 
 /** A set of members with at most one leader, with task queues and messages. The handle holds no membership. */
 public final class DistributedGroup {
@@ -205,7 +207,7 @@ public final class DistributedGroup {
 
   /** Creates the group if it does not exist. */
   public CompletableFuture<GroupInfo> create() {
-    return caller.request(Route.CREATE_GROUP, createRequest(), GroupInfo::of);
+    return whole(Route.CREATE_GROUP, createRequest(), GroupInfo::of);
   }
 
   /** Creates the group, and fails with {@code exists_differently} if it exists with another configuration. */
@@ -217,14 +219,14 @@ public final class DistributedGroup {
   public CompletableFuture<GroupInfo> create(GroupConfig config, Replication replication) {
     var request = createRequest().setConfig(Arguments.required("config", config).wire())
         .setReplication(Arguments.required("replication", replication).wire);
-    return caller.request(Route.CREATE_GROUP, request, GroupInfo::of);
+    return whole(Route.CREATE_GROUP, request, GroupInfo::of);
   }
 
   /** Replaces the group's configuration. */
   public CompletableFuture<GroupInfo> configure(GroupConfig config) {
     var request = Wire.ConfigureGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
         .setConfig(Arguments.required("config", config).wire());
-    return caller.request(Route.CONFIGURE_GROUP, request, GroupInfo::of);
+    return whole(Route.CONFIGURE_GROUP, request, GroupInfo::of);
   }
 
   /** Reads the members, the leader and the term. The read is linearizable. */
@@ -235,14 +237,14 @@ public final class DistributedGroup {
   /** Reads the group with the given consistency. */
   public CompletableFuture<GroupInfo> get(Consistency consistency) {
     var request = getRequest().setConsistency(Arguments.required("consistency", consistency).wire);
-    return caller.request(Route.GET_GROUP, request, GroupInfo::of);
+    return caller.run(Route.GET_GROUP, scope -> read(scope, request), GroupInfo::of);
   }
 
   /** Removes a member. A leader is first asked to release. */
   public CompletableFuture<GroupInfo> evict(long member, String reason) {
     var request = Wire.EvictRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
         .setMember(Arguments.atLeast("member", member, 1)).setReason(Arguments.required("reason", reason));
-    return caller.request(Route.EVICT, request, GroupInfo::of);
+    return whole(Route.EVICT, request, GroupInfo::of);
   }
 
   /** Deletes the group with its members and queues. If it is created again, its terms continue to rise. */
@@ -256,7 +258,33 @@ public final class DistributedGroup {
   }
 
   Wire.GetGroupRequest.Builder getRequest() {
-    return Wire.GetGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
+    return Wire.GetGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup).setPage("first");
+  }
+
+  /** Makes a call that returns the group, and reads the pages of members that its response has left out. */
+  <T> CompletableFuture<T> whole(Route<Wire.Group> route, MessageLite.Builder request, Function<Wire.Group, T> convert) {
+    return caller.run(route, scope -> caller.call(scope, route, request)
+        .thenCompose(first -> complete(scope, first, getRequest())), convert);
+  }
+
+  /** Reads all pages of the group. */
+  CompletableFuture<Wire.Group> read(Scope scope, Wire.GetGroupRequest.Builder request) {
+    return caller.call(scope, Route.GET_GROUP, request).thenCompose(first -> complete(scope, first, request));
+  }
+
+  private CompletableFuture<Wire.Group> complete(Scope scope, Wire.Group soFar, Wire.GetGroupRequest.Builder request) {
+    if (soFar.getNextPage().isEmpty()) {
+      return CompletableFuture.completedFuture(soFar);
+    }
+    return caller.call(scope, Route.GET_GROUP, request.setPage(soFar.getNextPage()))
+        .thenCompose(page -> complete(scope, addPage(soFar, page), request));
+  }
+
+  /** Returns a page of a group with the members of the pages that it continues. */
+  static Wire.Group addPage(Wire.Group soFar, Wire.Group page) {
+    return page.getContinues()
+        ? soFar.toBuilder().addAllMembers(page.getMembersList()).setNextPage(page.getNextPage()).build()
+        : page;
   }
 
   Wire.Fence.Builder fence(long token) {

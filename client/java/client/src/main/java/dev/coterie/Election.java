@@ -74,7 +74,7 @@ public final class Election {
 
   /** Reads the IDs of the group's suspended members, each with the reason. */
   public CompletableFuture<Map<Long, String>> suspensions() {
-    return group.caller.request(Route.GET_GROUP, group.getRequest(), found -> found.getMembersList().stream()
+    return group.whole(Route.GET_GROUP, group.getRequest(), found -> found.getMembersList().stream()
         .filter(member -> !member.getSuspension().isEmpty())
         .collect(Collectors.toUnmodifiableMap(Wire.Member::getId, Wire.Member::getSuspension)));
   }
@@ -116,21 +116,21 @@ public final class Election {
   public CompletableFuture<GroupInfo> stepDown(String reason) {
     var request = Wire.StepDownRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setReason(Arguments.required("reason", reason));
-    return group.caller.request(Route.STEP_DOWN, request, GroupInfo::of);
+    return group.whole(Route.STEP_DOWN, request, GroupInfo::of);
   }
 
   /** Asks the leader of a term to release, and fails with {@code stale_term} if that is not the current term. */
   public CompletableFuture<GroupInfo> stepDown(long term, String reason) {
     var request = Wire.StepDownRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setIfTerm(Arguments.atLeast("term", term, 1)).setReason(Arguments.required("reason", reason));
-    return group.caller.request(Route.STEP_DOWN, request, GroupInfo::of);
+    return group.whole(Route.STEP_DOWN, request, GroupInfo::of);
   }
 
   /** Makes a member the next leader, ahead of older candidates. */
   public CompletableFuture<GroupInfo> promote(long member, String reason) {
     var request = Wire.PromoteRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setMember(Arguments.atLeast("member", member, 1)).setReason(Arguments.required("reason", reason));
-    return group.caller.request(Route.PROMOTE, request, GroupInfo::of);
+    return group.whole(Route.PROMOTE, request, GroupInfo::of);
   }
 
   /** Sets whether a member may be elected. A leader that stops being a candidate is asked to release. */

@@ -10,6 +10,7 @@ final class GroupWatch extends Watch<Wire.GroupEvent> {
   private final DistributedGroup group;
   private final boolean isBrief;
   private final Consumer<GroupEvent> sink;
+  private Wire.Group unfinishedView = Wire.Group.getDefaultInstance();
 
   GroupWatch(DistributedGroup group, String after, boolean isBrief, Consumer<GroupEvent> sink) {
     super(group.caller.transport, Route.WATCH_GROUP, after);
@@ -21,7 +22,7 @@ final class GroupWatch extends Watch<Wire.GroupEvent> {
   @Override
   MessageLite.Builder request() {
     return Wire.WatchRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
-        .setAfter(position).setBrief(isBrief);
+        .setAfter(position).setBrief(isBrief).setPaged(true);
   }
 
   @Override
@@ -36,8 +37,18 @@ final class GroupWatch extends Watch<Wire.GroupEvent> {
       return;
     }
 
-    advance(event.getId());
     GroupEvent.Change change = decode(event);
+    if (event.hasSnapshot() || event.hasResync()) {
+      Wire.Group page = event.hasResync() ? event.getResync() : event.getSnapshot();
+      unfinishedView = DistributedGroup.addPage(unfinishedView, page);
+      if (!unfinishedView.getNextPage().isEmpty()) {
+        return;
+      }
+      change = new GroupEvent.Snapshot(GroupInfo.of(unfinishedView), event.hasResync());
+      unfinishedView = Wire.Group.getDefaultInstance();
+    }
+
+    advance(event.getId());
     if (change != null) {
       sink.accept(new GroupEvent(event.getId(), event.getRevision(), change));
     }
@@ -48,8 +59,6 @@ final class GroupWatch extends Watch<Wire.GroupEvent> {
 
   private static GroupEvent.Change decode(Wire.GroupEvent event) {
     return switch (event.getKindCase()) {
-      case SNAPSHOT -> new GroupEvent.Snapshot(GroupInfo.of(event.getSnapshot()), false);
-      case RESYNC -> new GroupEvent.Snapshot(GroupInfo.of(event.getResync()), true);
       case JOINED -> new GroupEvent.Joined(MemberInfo.of(event.getJoined()));
       case UPDATED -> new GroupEvent.Updated(MemberInfo.of(event.getUpdated()));
       case LEFT ->
@@ -62,7 +71,7 @@ final class GroupWatch extends Watch<Wire.GroupEvent> {
       case PROMOTED -> new GroupEvent.Promoted(event.getPromoted().getMember(), event.getPromoted().getReason());
       case CONFIG -> new GroupEvent.Configured(GroupConfig.of(event.getConfig().getConfig()));
       case DELETED -> new GroupEvent.Deleted();
-      case CONNECTION, SELF_STATE, KIND_NOT_SET -> null;
+      case SNAPSHOT, RESYNC, CONNECTION, SELF_STATE, KIND_NOT_SET -> null;
     };
   }
 }

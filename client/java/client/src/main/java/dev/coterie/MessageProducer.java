@@ -60,7 +60,7 @@ public final class MessageProducer<T, R> {
     ByteString encoded = Values.encode("value", topic.values(), value);
     Caller caller = topic.caller();
     return caller.run(Route.SEND,
-        scope -> caller.call(scope, Route.GET_GROUP, topic.group().getRequest())
+        scope -> topic.group().read(scope, topic.group().getRequest())
             .thenCompose(group -> sendToEach(scope, group, encoded)),
         sends -> sends.entrySet().stream().map(send -> result(send.getKey(), send.getValue())).toList());
   }

@@ -1,42 +1,43 @@
-//! The views from which a replica serves the later pages of listings. They are not replicated.
+//! The views from which a replica serves the later pages of maps and groups. They are not replicated.
 //!
-//! A view shares the chunks of its map, and keeps only those that its reader has yet to read. So it costs memory only for
-//! unread entries that have changed. A map that has not changed since the first page needs no view, on any replica.
+//! A view shares its memory with the state, and so costs memory only for what has changed. A map or a group that has not
+//! changed since the first page needs no view, on any replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Map, Maps};
-use crate::chunks::ChunkedMap;
+use super::Machine;
+use super::group::Group;
+use super::map::PinnedEntries;
 use crate::code::Rejection;
-use crate::command::listing::page;
-use crate::command::{Entries, Entry, EntryPage, Lifetime, ViewPage, ViewQuery};
-use crate::ids::{EventId, MapName};
+use crate::command::{MembersPage, MembersQuery, ViewPage, ViewQuery};
+use crate::ids::{GroupName, Primitive};
 use crate::limits::{PINNED_VIEW_IDLE_MS_MAX, PINNED_VIEWS_BYTES_MAX, PINNED_VIEWS_MAX};
-use crate::machine::Machine;
 use crate::validate;
 
 /// How long a view outlasts its last page, whose response may be lost.
 const FINISHED_MS: u64 = 10_000;
 
-type Lifetimes = ChunkedMap<Arc<str>, Lifetime>;
+/// A map and the ID of a listing, or a group and the revision of its last event. So the readers of a group share a view.
+type ViewKey = (Primitive, u64);
 
-/// The views of one replica, by map and listing.
+/// The views of one replica.
 #[derive(Debug, Default)]
-pub struct PinnedViews(BTreeMap<(MapName, u64), PinnedView>);
+pub struct PinnedViews(BTreeMap<ViewKey, PinnedView>);
 
 #[derive(Debug)]
 struct PinnedView {
-    entries: Entries,
-    lifetimes: Lifetimes,
-    last_event: EventId,
-    prefix: String,
-    /// The `after` of the last query. Earlier entries may be gone.
-    after: String,
+    state: PinnedState,
     progress: Progress,
     read_ms: u64,
     /// The last estimate of the memory that it keeps alive.
     bytes: u64,
+}
+
+#[derive(Debug)]
+enum PinnedState {
+    Map(Box<PinnedEntries>),
+    Group(Arc<Group>),
 }
 
 /// The last page that a listing has read.
@@ -53,35 +54,75 @@ impl PinnedViews {
         memory_limit_bytes.map_or(u64::MAX, |limit| limit / 8).min(PINNED_VIEWS_BYTES_MAX)
     }
 
-    /// Returns a page, and pins the view of the pages that follow. Returns `None` if the view is not here.
+    /// Returns a page of a map, and pins the view of the pages that follow. Returns `None` if the view is not here.
     ///
     /// # Errors
     /// `invalid_argument` for an invalid limit, and in the management group.
     pub fn page(&mut self, machine: &Machine, query: &ViewQuery, now_ms: u64) -> Result<Option<ViewPage>, Rejection> {
         machine.check_holds_primitives()?;
         validate::page(query.limit)?;
-        let id = (query.map.clone(), query.listing);
-        if let Some(view) = self.0.get_mut(&id).filter(|view| view.serves(query)) {
-            return Ok(Some(view.advance(query, now_ms)));
+        let key = ((&query.map).into(), query.listing);
+        if let Some(view) = self.0.get_mut(&key)
+            && let PinnedState::Map(entries) = &mut view.state
+            && let Some(found) = entries.advance(query)
+        {
+            view.note_read(found.page.more, now_ms);
+            return Ok(Some(found));
         }
 
         let found = machine.maps.current_view_page(query);
-        if let Some(map) = machine.maps.by_name.get(&query.map)
-            && found.as_ref().is_some_and(|found| found.page.more)
+        if found.as_ref().is_some_and(|found| found.page.more)
+            && let Some(entries) = machine.maps.pin(query)
         {
-            if self.0.len() >= PINNED_VIEWS_MAX {
-                self.evict(now_ms, |_| true);
-            }
-            self.0.insert(id, PinnedView::new(map, query, now_ms));
+            self.pin(key, PinnedState::Map(Box::new(entries)), query.as_of.is_none(), now_ms);
         }
         Ok(found)
+    }
+
+    /// The same for a page of a group's members.
+    ///
+    /// # Errors
+    /// `group_unknown` for a first page; `invalid_argument` for an invalid name, and in the management group.
+    pub fn members_page(
+        &mut self,
+        machine: &Machine,
+        query: &MembersQuery,
+        now_ms: u64,
+    ) -> Result<Option<MembersPage>, Rejection> {
+        machine.check_holds_primitives()?;
+        if let Some(as_of) = query.as_of
+            && let Some(view) = self.0.get_mut(&((&query.group).into(), as_of.revision.0))
+            && let PinnedState::Group(group) = &view.state
+            && group.last_event == as_of
+        {
+            let found = group.members_page(query.after, machine.revision);
+            view.note_read(found.more, now_ms);
+            return Ok(Some(found));
+        }
+
+        let found = machine.current_members_page(query)?;
+        if found.as_ref().is_some_and(|found| found.more)
+            && let Some(group) = machine.groups.get(&query.group)
+        {
+            let key = ((&query.group).into(), group.last_event.revision.0);
+            self.pin(key, PinnedState::Group(Arc::clone(group)), query.as_of.is_none(), now_ms);
+        }
+        Ok(found)
+    }
+
+    fn pin(&mut self, key: ViewKey, state: PinnedState, is_first_page: bool, now_ms: u64) {
+        if self.0.len() >= PINNED_VIEWS_MAX && !self.0.contains_key(&key) {
+            self.evict(now_ms, |_| true);
+        }
+        let progress = if is_first_page { Progress::First } else { Progress::Later };
+        self.0.insert(key, PinnedView { state, progress, read_ms: now_ms, bytes: 0 });
     }
 
     /// Drops the views that are idle, and others until the rest fits a budget. Returns the memory that the rest keeps alive.
     pub fn trim(&mut self, machine: &Machine, now_ms: u64, budget_bytes: u64) -> u64 {
         self.0.retain(|_, view| !view.is_expired(now_ms));
-        for ((name, _), view) in &mut self.0 {
-            view.measure(machine.maps.by_name.get(name));
+        for ((primitive, _), view) in &mut self.0 {
+            view.bytes = view.state.bytes_beside(machine, &primitive.name) as u64;
         }
 
         let mut bytes: u64 = self.0.values().map(|view| view.bytes).sum();
@@ -107,34 +148,9 @@ impl PinnedViews {
 }
 
 impl PinnedView {
-    fn new(map: &Map, query: &ViewQuery, now_ms: u64) -> Self {
-        let first = query.prefix.as_str().max(&query.after);
-        let is_within = |key: &Arc<str>| key.starts_with(&query.prefix);
-        Self {
-            entries: map.entries.share_range(first, is_within),
-            lifetimes: map.lifetimes.share_range(first, is_within),
-            last_event: map.last_event,
-            prefix: query.prefix.clone(),
-            after: query.after.clone(),
-            progress: if query.as_of.is_none() { Progress::First } else { Progress::Later },
-            read_ms: now_ms,
-            bytes: 0,
-        }
-    }
-
-    fn serves(&self, query: &ViewQuery) -> bool {
-        query.as_of == Some(self.last_event) && query.prefix == self.prefix && query.after >= self.after
-    }
-
-    fn advance(&mut self, query: &ViewQuery, now_ms: u64) -> ViewPage {
-        self.entries.release_before(query.after.as_str());
-        self.lifetimes.release_before(query.after.as_str());
-        self.after.clone_from(&query.after);
-
-        let found = view_page(&self.entries, &self.lifetimes, self.last_event, query);
-        self.progress = if found.page.more { Progress::Later } else { Progress::Last };
+    fn note_read(&mut self, has_more: bool, now_ms: u64) {
+        self.progress = if has_more { Progress::Later } else { Progress::Last };
         self.read_ms = now_ms;
-        found
     }
 
     fn is_expired(&self, now_ms: u64) -> bool {
@@ -151,41 +167,21 @@ impl PinnedView {
             Progress::Last => u64::MAX,
         }
     }
-
-    fn measure(&mut self, current: Option<&Map>) {
-        let dropped = (Entries::default(), Lifetimes::default());
-        let (entries, lifetimes) = current.map_or((&dropped.0, &dropped.1), |map| (&map.entries, &map.lifetimes));
-        let replaced_bytes = |key: &Arc<str>, entry: &Entry, current: Option<&Entry>| {
-            if current.is_some_and(|current| current.revision == entry.revision) { 0 } else { entry.bytes(key) }
-        };
-        let bytes =
-            self.entries.bytes_beside(entries, replaced_bytes) + self.lifetimes.bytes_beside(lifetimes, |_, _, _| 0);
-        self.bytes = bytes as u64;
-    }
 }
 
-impl Maps {
-    /// Returns a page of the current state, unless the query asks for another.
-    pub(in crate::machine) fn current_view_page(&self, query: &ViewQuery) -> Option<ViewPage> {
-        let Some(map) = self.by_name.get(&query.map) else { return query.as_of.is_none().then(ViewPage::default) };
-        let is_current = query.as_of.is_none_or(|as_of| as_of == map.last_event);
-        is_current.then(|| view_page(&map.entries, &map.lifetimes, map.last_event, query))
+impl PinnedState {
+    fn bytes_beside(&self, machine: &Machine, name: &str) -> usize {
+        match self {
+            Self::Map(entries) => entries.bytes_beside(&machine.maps, &name.into()),
+            Self::Group(group) => group.bytes_beside(machine.groups.get(&GroupName::from(name)).map(Arc::as_ref)),
+        }
     }
-}
-
-fn view_page(entries: &Entries, lifetimes: &Lifetimes, last_event: EventId, query: &ViewQuery) -> ViewPage {
-    let selected = entries.range(&query.prefix, &query.after).map(|(key, entry)| (key.clone(), entry.clone()));
-    let (entries, more) = page(selected, query.limit, |(key, entry)| key.len() + entry.value.len());
-
-    let keys = entries.iter().map(|(key, _)| key).filter(|_| query.with_lifetimes);
-    let lifetimes = keys.filter_map(|key| Some((key.clone(), *lifetimes.get(key)?))).collect();
-    ViewPage { page: EntryPage { entries, more }, lifetimes, last_event }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, Condition, Envelope, MapOp};
+    use crate::command::{Command, Condition, EntryPage, Envelope, MapOp};
     use crate::ids::Revision;
 
     const KEYS: usize = 2_000;

@@ -1,0 +1,22 @@
+import type { ReadOptions } from "../arguments";
+import type { Group, Member } from "../generated/messages";
+import { Groups } from "../generated/methods";
+import type { Connection } from "../transport/connection";
+import type { GroupAddress } from "./member";
+
+export const FIRST_PAGE = "first";
+
+/** Returns a page of a group with the members of the pages that it continues. */
+export function addPage(earlier: Member[], page: Group): Group {
+  return page.continues ? Object.assign(page, { members: earlier.concat(page.members), continues: false }) : page;
+}
+
+/** Reads all pages of a group. */
+export async function readGroup(connection: Connection, address: GroupAddress, options: ReadOptions): Promise<Group> {
+  const read = (page: string): Promise<Group> =>
+    connection.read(Groups.Get, { ...address, consistency: options.consistency, page }, options);
+
+  let soFar = await read(FIRST_PAGE);
+  while (soFar.nextPage) soFar = addPage(soFar.members, await read(soFar.nextPage));
+  return soFar;
+}
