@@ -245,10 +245,6 @@ pub const READ_RESULTS_KEPT: usize = 10_000;
 /// The read results of one partition. Users cannot delete them, so they must fit the default memory budget. Exceeded:
 /// the oldest are dropped.
 pub const READ_RESULTS_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The results of one queue, while the first release's log is replayed. The newest is always kept. Exceeded: the oldest are dropped.
-pub const V1_RESULTS_BYTES_MAX: usize = 1024 * 1024;
-/// The results of one partition, while the first release's log is replayed. Exceeded: the oldest are dropped.
-pub const V1_PARTITION_RESULTS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 // ## Sessions
 

@@ -53,6 +53,7 @@ use crate::version::{self, MACHINE_VERSION};
 
 mod apply;
 mod assignment;
+mod before_13;
 mod context;
 mod dedup;
 mod election;

@@ -36,21 +36,7 @@ impl Machine {
 
         let from = self.version;
         let activates = |feature| from < feature && feature <= to;
-        if activates(version::BEGUN_TASKS) {
-            self.queues.adopt_deliveries();
-        }
-        if activates(version::UNRECORDED_LOCKS) {
-            self.registry.drop_default_lock_records();
-        }
-        if activates(version::UNUSED_NAMES) {
-            self.registry.complete_options();
-        }
-        if activates(version::CLIENT_FLEETS) {
-            self.registry.separate_clients();
-        }
-        if activates(version::NAMESPACE_MOVES) {
-            self.registry.note_held_users();
-        }
+        self.convert_state_before_13(activates);
         if activates(version::ADMISSION) && self.role == Role::Management {
             self.registry.begin_admission();
         }

@@ -1,6 +1,6 @@
 //! Compares the memory that a partition is charged with what the allocator has handed out.
 //!
-//! `cargo test -p coterie-core --test memory each_kind -- --nocapture` prints the table of docs/design/capacity.md.
+//! `cargo test -p coterie-core --test memory each_kind -- --nocapture` prints both for each kind of state.
 
 mod admission;
 mod commands;

@@ -17,8 +17,8 @@ use crate::command::{AwaitMode, MemberResult, TaskResult};
 use crate::ids::{MemberId, Revision, TaskId};
 use crate::limits::{
     READ_RESULTS_BYTES_MAX, READ_RESULTS_KEPT, SMALL_REPLY_BYTES_MAX, UNREAD_EXPIRES_MS, UNREAD_KEPT_MS,
-    V1_RESULTS_BYTES_MAX,
 };
+use crate::machine::before_13::V1_RESULTS_BYTES_MAX;
 use crate::machine::context::ApplyContext;
 use crate::{heap, version};
 

@@ -6,11 +6,6 @@ use crate::registry::{ClusterRegistry, PrimitiveAddress, ReplicationOptions};
 use crate::{routing, validate, version};
 
 impl ClusterRegistry {
-    /// Drops the records of locks without replication options. These locks stay in their partitions.
-    pub(in crate::machine) fn drop_default_lock_records(&mut self) {
-        self.primitives.retain(|address, record| !is_lock(address) || record.options != ReplicationOptions::default());
-    }
-
     /// Rejects a new lock record from a sidecar that has not seen version 2 yet, and so has reserved nothing.
     pub(super) fn check_first_use(&self, address: &PrimitiveAddress, version: u32) -> Result<(), Rejection> {
         if version >= version::UNRECORDED_LOCKS && is_lock(address) && !self.primitives.contains_key(address) {

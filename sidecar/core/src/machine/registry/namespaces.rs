@@ -43,17 +43,7 @@ impl ClusterRegistry {
         self.tenancies.values().flat_map(|tenancy| tenancy.default_namespaces()).filter(is_moved).collect()
     }
 
-    /// Takes over the holds from below machine version 13, where one on the cluster's default is never a dismissal.
-    pub(in crate::machine) fn note_held_users(&mut self) {
-        for (namespace, held) in self.held_defaults.clone() {
-            if serving::group_of(self, Requester::Cluster) == Some(&held) {
-                self.remember_user(&namespace);
-            }
-        }
-        self.retain_holds(Self::awaits_move);
-    }
-
-    pub(super) fn remember_user(&mut self, namespace: &str) {
+    pub(in crate::machine) fn remember_user(&mut self, namespace: &str) {
         if !self.is_default_user(namespace) {
             self.default_users.insert(namespace.to_owned(), ());
         }
@@ -92,13 +82,13 @@ impl ClusterRegistry {
         self.default_users.len() >= NAMESPACES_MAX || self.default_users.contains_key(namespace)
     }
 
-    pub(super) fn can_use(&self, group: &PartitionGroupName, identity: Option<&ClientIdentity>) -> bool {
+    pub(in crate::machine) fn can_use(&self, group: &PartitionGroupName, identity: Option<&ClientIdentity>) -> bool {
         self.partition_groups.contains_key(group) && self.access(group, identity) >= Access::Use
     }
 
     /// A sidecar with a certificate of an earlier release has no identity. Outside its Cluster's namespace it is named
     /// `POD.NAMESPACE`, and any other may belong to every namespace.
-    pub(super) fn unidentified_client(&self, namespace: &str) -> Option<&MemberName> {
+    pub(in crate::machine) fn unidentified_client(&self, namespace: &str) -> Option<&MemberName> {
         if self.client_identities.len() >= self.clients.len() {
             return None;
         }
@@ -136,12 +126,12 @@ impl ClusterRegistry {
 
     /// Returns whether a hold makes a difference. A tenant's group may happen to be the cluster's default, and its
     /// dismissed namespaces must not follow when that default changes.
-    pub(super) fn awaits_move(&self, namespace: &str, held: &PartitionGroupName) -> bool {
+    pub(in crate::machine) fn awaits_move(&self, namespace: &str, held: &PartitionGroupName) -> bool {
         let is_dismissed = self.default_by_rule(namespace).is_none() && !self.default_users.contains_key(namespace);
         is_dismissed || self.next_default(namespace) != Some(held)
     }
 
-    pub(super) fn retain_holds(&mut self, keeps: impl Fn(&Self, &str, &PartitionGroupName) -> bool) {
+    pub(in crate::machine) fn retain_holds(&mut self, keeps: impl Fn(&Self, &str, &PartitionGroupName) -> bool) {
         let mut held = std::mem::take(&mut self.held_defaults);
         held.retain(|namespace, group| keeps(self, namespace, group));
         self.held_defaults = held;

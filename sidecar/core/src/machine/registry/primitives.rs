@@ -146,21 +146,6 @@ impl ClusterRegistry {
         Ok(u32::try_from(self.partition_groups[name].extra_sets.len()).expect("bounded by EXTRA_PARTITION_SETS_MAX"))
     }
 
-    /// Gives options to the records that have none and live outside their default set, so that none is taken for
-    /// ordinary. Below machine version 8, a name that is deleted and used again gets such a record.
-    pub(in crate::machine) fn complete_options(&mut self) {
-        let records = self.primitives.clone();
-        for (address, record) in records.iter().filter(|(address, record)| record.is_default(address)) {
-            let Some(group) = self.partition_groups.get(&address.partition_group) else { continue };
-            if record.set != record.options.set_index(group, &address.kind)
-                && let Some(PartitionSet { backups, is_asynchronous }) = group.sets().nth(record.set as usize)
-            {
-                let options = ReplicationOptions { backups, is_asynchronous: Some(is_asynchronous) };
-                self.primitives.insert(address.clone(), PrimitiveRecord { options, ..*record });
-            }
-        }
-    }
-
     pub(super) fn evict_primitives(&mut self, addresses: &[PrimitiveAddress], as_of: Revision, context: &ApplyContext) {
         for address in addresses {
             if self.primitives.get(address).is_some_and(|record| record.since <= as_of && record.is_default(address)) {

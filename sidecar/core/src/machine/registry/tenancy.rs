@@ -2,28 +2,19 @@
 //! against the rules here: the member that serves a call does that.
 //!
 //! Sidecars of one namespace with different defaults would elect a leader each. Rejecting the change would block a
-//! withdrawal, so the rules change at once and the default follows later. [`super::namespaces`] says when. Below
-//! machine version 13, this table does:
-//!
-//! | the namespace's registered sidecars | its default |
-//! |---|---|
-//! | there are none, or none could use the former default | changes at once |
-//! | any could use it, and it is replaced or withdrawn | is *held* |
-//! | the last has unregistered, or the change is undone | follows the rules again |
-//!
-//! A withdrawn default stays until a rule names another. Otherwise the namespace's next pod would share the cluster's.
+//! withdrawal, so the rules change at once and the default follows later. [`super::namespaces`] says when.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::check_not_reserved;
 use crate::code::limit_reached;
 use crate::command::{Outcome, Refusal, Reply};
 use crate::ids::{MemberName, PartitionGroupName};
-use crate::limits::{NAMESPACES_MAX, TENANCIES_MAX};
+use crate::limits::TENANCIES_MAX;
 use crate::registry::{ClusterRegistry, MemberRecord};
 use crate::serving::DefaultRecords as _;
-use crate::tenancy::{Access, ClientIdentity, Quota, Tenancy};
+use crate::tenancy::{ClientIdentity, Quota, Tenancy};
 use crate::version;
 
 impl ClusterRegistry {
@@ -69,61 +60,16 @@ impl ClusterRegistry {
         self.release_defaults(version);
     }
 
-    fn store_tenancy(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
+    pub(in crate::machine) fn store_tenancy(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
         match tenancy {
             Some(tenancy) => self.tenancies.insert(name.clone(), Arc::new(tenancy.clone())),
             None => self.tenancies.remove(name),
         };
     }
 
-    /// Changes a tenancy by the table at the top of this file.
-    fn replace_tenancy_without_moves(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
-        let mut held = self.usable_defaults();
-        held.append(&mut self.held_defaults);
-
-        let before: BTreeSet<&str> =
-            self.tenancies.get(name).into_iter().flat_map(|it| it.default_namespaces()).collect();
-        let after: BTreeSet<&str> = tenancy.into_iter().flat_map(Tenancy::default_namespaces).collect();
-        for &withdrawn in before.difference(&after).take(NAMESPACES_MAX.saturating_sub(held.len())) {
-            held.entry(withdrawn.to_owned()).or_insert_with(|| name.clone());
-        }
-        for &added in after.difference(&before).filter(|added| self.unidentified_client(added).is_some()) {
-            if let Some(former) =
-                self.next_default(added).filter(|it| *it != name && self.access(it, None) >= Access::Use)
-            {
-                held.entry(added.to_owned()).or_insert_with(|| former.clone());
-            }
-        }
-
-        self.store_tenancy(name, tenancy);
-
-        let usable = self.usable_defaults();
-        held.retain(|namespace, group| {
-            // Nobody leads in a deleted group. It is held only to keep its sidecars out of the cluster's default.
-            let is_replaced = !self.partition_groups.contains_key(group) && self.default_by_rule(namespace).is_some();
-            usable.get(namespace) != Some(group) && !is_replaced
-        });
-        self.held_defaults = held;
-    }
-
     /// Ends the holds that have no reason left.
     pub(in crate::machine) fn release_defaults(&mut self, version: u32) {
         self.retain_holds(if version >= version::NAMESPACE_MOVES { Self::awaits_move } else { Self::must_hold });
-    }
-
-    fn must_hold(&self, namespace: &str, group: &PartitionGroupName) -> bool {
-        self.client_identities.count_in(namespace) > 0
-            || self.is_withdrawn_default(namespace, group)
-            || self.access(group, None) >= Access::Use && self.unidentified_client(namespace).is_some()
-    }
-
-    /// Returns the defaults by the current rules, for the namespaces in which a registered sidecar can use its default.
-    fn usable_defaults(&self) -> BTreeMap<String, PartitionGroupName> {
-        let usable = self.client_identities.counts().filter_map(|(identity, _)| {
-            let group = self.next_default(&identity.namespace)?;
-            self.can_use(group, Some(identity)).then(|| (identity.namespace.clone(), group.clone()))
-        });
-        usable.collect()
     }
 
     /// Adds the tenancies of a backup. What this cluster has been told is newer, and wins.
@@ -154,11 +100,7 @@ impl ClusterRegistry {
             return self.restore_holds(&by_rule.collect(), held_defaults);
         }
 
-        let former = by_rule.chain(held_defaults.iter().map(|(name, group)| (name.as_str(), group)));
-        for (namespace, group) in former.take(NAMESPACES_MAX.saturating_sub(self.held_defaults.len())) {
-            self.held_defaults.entry(namespace.to_owned()).or_insert_with(|| group.clone());
-        }
-        self.held_defaults = self.withdrawn_defaults();
+        self.restore_holds_without_moves(by_rule, held_defaults);
     }
 
     pub(super) fn register_identified_client(
@@ -183,9 +125,6 @@ impl ClusterRegistry {
             return;
         }
 
-        let Some(former) = former else { return self.release_defaults(version) };
-        if self.held_defaults.get(&former.namespace).is_some_and(|group| !self.must_hold(&former.namespace, group)) {
-            self.held_defaults.remove(&former.namespace);
-        }
+        self.release_hold_without_moves(former, version);
     }
 }

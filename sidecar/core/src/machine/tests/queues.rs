@@ -13,8 +13,9 @@ use crate::command::{
 use crate::ids::{ConsumerId, QueueId, QueueName, TaskId};
 use crate::limits::{
     CREDIT_MAX, DELIVERIES_PER_COMMAND_MAX, HELD_BYTES_MAX, KEYS_KEPT, QUEUES_MAX, READ_RESULTS_KEPT, TASK_TIME_MS_MAX,
-    V1_PARTITION_RESULTS_BYTES_MAX, VALUE_BYTES_MAX,
+    VALUE_BYTES_MAX,
 };
+use crate::machine::before_13::V1_PARTITION_RESULTS_BYTES_MAX;
 
 pub(super) fn id() -> QueueId {
     QueueId { group: "g".into(), queue: "mail".into() }

@@ -8,8 +8,9 @@ use crate::command::{AwaitMode, QueueOp, Settlement, Submission};
 use crate::ids::QueueId;
 use crate::limits::{
     PROTECTED_BYTES_MAX, PROTECTED_SUBMIT_BYTES_MAX, READ_RESULTS_BYTES_MAX, SMALL_REPLY_BYTES_MAX,
-    UNREAD_SMALL_BYTES_MAX, V1_PARTITION_RESULTS_BYTES_MAX,
+    UNREAD_SMALL_BYTES_MAX,
 };
+use crate::machine::before_13::V1_PARTITION_RESULTS_BYTES_MAX;
 use crate::machine::context::ApplyContext;
 use crate::machine::queue::partition::Queues;
 use crate::version;
