@@ -146,9 +146,6 @@ pub(crate) async fn budget(
     wanted: Option<&PodDisruptionBudget>,
 ) -> Result<(), WriteFailure> {
     let (owner, name) = (&cluster.owner(), &names::disruption_budget(&cluster.set_name()));
-    // Earlier releases gave the budget the StatefulSet's name. That one is deleted first, because two budgets block
-    // every eviction.
-    delete::<PodDisruptionBudget>(client, owner, &cluster.set_name()).await?;
     match wanted {
         Some(budget) => write::<PodDisruptionBudget>(client, owner, name, budget).await.map(drop),
         None => delete::<PodDisruptionBudget>(client, owner, name).await,
