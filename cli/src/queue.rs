@@ -86,7 +86,7 @@ struct QueueName {
 /// The options that a submitted and a scheduled task share.
 #[derive(clap::Args, Debug)]
 struct TaskOptions {
-    /// How often a task may be delivered before it becomes a dead letter, 1 to 1,000. Default: 5.
+    /// How often a task may start before it becomes a dead letter, 1 to 1,000. Default: 5, and 70 in a sequence.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,
     /// Tasks with a higher priority, up to 255, are delivered first.

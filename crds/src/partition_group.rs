@@ -110,7 +110,8 @@ pub struct PartitionGroupSpec {
 
     /// Dedicated pods, named `CLUSTER-NAME-0` and so on, that host only this partition group. They run the sidecar
     /// without the application, and inherit the image pull secrets, node selector, priority class, runtime class and
-    /// tolerations of the Cluster's template. By default the partitions are on the Cluster's pods.
+    /// tolerations of the Cluster's template, and its node affinity if it has no containers. By
+    /// default the partitions are on the Cluster's pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedicated: Option<Dedicated>,
 

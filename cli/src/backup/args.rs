@@ -125,8 +125,9 @@ pub(super) struct DirectAccess {
     /// The peer address of any member, as `host:port`. Required without Kubernetes.
     #[arg(long, env = "COTERIE_ADMIN_MEMBER")]
     member: Option<String>,
-    /// The directory with `ca.pem`, `tls.pem` and `tls.key`. The certificate must be for `operator.coterie.internal`.
-    /// For a local cluster, this is `tls` in the cluster's directory. Required without Kubernetes.
+    /// The directory with `ca.pem`, `tls.pem` and `tls.key`. The certificate must be for `operator.coterie.internal`, or
+    /// for `backup.coterie.internal` if you only take a backup. For a local cluster, this is `tls` in the cluster's
+    /// directory. Required without Kubernetes.
     #[arg(long, env = "COTERIE_ADMIN_IDENTITY")]
     identity: Option<PathBuf>,
     /// Gets a short result as JSON after a success. The operator reads it as the termination message of its Job.

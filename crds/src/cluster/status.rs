@@ -65,7 +65,7 @@ pub struct ClusterStatus {
     /// How often the management group or a partition of the profiles lost data because no complete replica was left.
     #[serde(default)]
     pub data_losses: i64,
-    /// The active machine version. It is absent until a sidecar reports it, which version 0.1.0 does not.
+    /// The active machine version. It is absent until a sidecar reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine_version: Option<i64>,
     /// The latest timeline that a backup or copied volumes were restored into. Absent without a restore.
@@ -91,7 +91,8 @@ pub struct ClusterStatus {
     #[schemars(schema_with = "members")]
     pub members: Vec<Member>,
     /// The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-    /// CertificatesExpiring, Warning, PodsNotInjected, Upgraded and Hibernated. With `spec.bootstrap`, also Restored.
+    /// CertificatesExpiring, Warning, PodsNotInjected, ClientsNotReady, EvictionsBlocked, Upgraded and Hibernated. With
+    /// `spec.bootstrap`, also Restored. PortsOpen appears while it is true.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "opaque::conditions")]
     pub conditions: Vec<Condition>,

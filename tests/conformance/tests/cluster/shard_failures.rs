@@ -1,4 +1,4 @@
-//! Failures that users of other systems have reported, replayed on shards. `docs/design/shards.md` lists them.
+//! Failures that users of other systems have reported, replayed on shards.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -31,7 +31,7 @@ pub(super) const TENANTS_ADDED_LATER: Scenario = scenario(
     150,
     Needs::Operator,
     tenants_added_later,
-    "rules wait for an upgrade, a running namespace moves to its own names, and an older backup opens no group",
+    "a running namespace moves to its own names, and an older backup opens no group",
 );
 
 const ENTRY: &str = "/v1/maps/orders/entries/17";
