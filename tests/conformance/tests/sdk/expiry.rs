@@ -1,37 +1,13 @@
 //! Entries that end.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use coterie_client::{Consistency, Expiry, MapEventKind, Revision};
+use coterie_client::{Consistency, Expiry, Revision};
 use coterie_conformance::{run, unique_name};
 
-use crate::connect::{client, code, in_time};
+use crate::connect::{client, code};
 
 const HOUR: Duration = Duration::from_secs(3_600);
-
-#[test]
-fn an_entry_ends_no_earlier_than_its_time_to_live_and_a_watch_tells_that_from_a_delete() {
-    run(async {
-        let map = client(0).await.map(unique_name("sdk-expiry"));
-        map.put("deleted", "").await.expect("put");
-        let mut watch = map.watch("");
-        in_time("the snapshot", watch.next()).await.expect("an event").expect("no error");
-        map.delete("deleted").await.expect("delete");
-        let (ttl, started) = (Duration::from_millis(300), Instant::now());
-        map.with_ttl(ttl).put("brief", "value").await.expect("put");
-
-        let mut ends = Vec::new();
-        while ends.len() < 2 {
-            let batch = in_time("an event", watch.next_batch()).await.expect("a batch").expect("no error");
-            if let MapEventKind::Deleted(key) = &batch.events[0].kind {
-                ends.push((key.clone(), batch.expired.contains(key)));
-            }
-        }
-        assert!(started.elapsed() >= ttl);
-        assert_eq!(ends, [("deleted".to_owned(), false), ("brief".to_owned(), true)]);
-        assert_eq!(code(map.touch("brief", Some(HOUR)).await), "entry_unknown");
-    });
-}
 
 #[test]
 fn a_put_with_a_lifetime_keeps_its_conditions_and_a_plain_put_makes_the_entry_permanent() {

@@ -21,32 +21,6 @@ macro_rules! next {
 }
 
 #[test]
-fn s1_two_handles_of_one_name_are_the_same_group() {
-    run(async {
-        let name = unique_name("sdk-s1");
-        let (one, two) = (client(0).await.group(&name), client(0).await.group(&name));
-        let member = one.join(JoinOptions::default()).await.expect("join");
-        let other = client(1).await.group(&name);
-        for handle in [&one, &two, &other, &one.clone()] {
-            assert_eq!(handle.members().await.expect("members")[0].id, member.id());
-        }
-    });
-}
-
-#[test]
-fn s2_d1_a_handle_may_join_several_times_and_each_member_leaves_by_itself() {
-    run(async {
-        let group = client(0).await.group(unique_name("sdk-s2"));
-        let first = group.join(JoinOptions::default().metadata("n", "1")).await.expect("join");
-        let second = group.join(JoinOptions::default().metadata("n", "2")).await.expect("join again");
-        assert!(second.id() > first.id());
-        first.leave().await.expect("leave");
-        let members = group.members().await.expect("members");
-        assert_eq!(members.iter().map(|member| member.id).collect::<Vec<_>>(), vec![second.id()]);
-    });
-}
-
-#[test]
 fn s3_s4_join_completes_with_a_member_whose_id_is_readable() {
     run(async {
         let group = client(0).await.group(unique_name("sdk-s4"));

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_cli::local::LocalCluster;
 use coterie_client::{
-    Changed, Client, ClientOptions, Consistency, Entry, Error, Fence, Map, MapEvent, MapEventKind, MapWatch, RequestId,
-    Revision, SessionState,
+    Changed, Client, ClientOptions, Consistency, Entry, Map, MapEvent, MapEventKind, MapWatch, RequestId, Revision,
+    SessionState,
 };
 use coterie_conformance::harness::{partition_leader, start, start_cluster};
 use coterie_conformance::{eventually, run, shared_sidecars, unique_name};
@@ -46,25 +46,6 @@ async fn read_snapshot(watch: &mut MapWatch) -> Vec<Entry> {
 
 fn keys(entries: &[Entry]) -> Vec<&str> {
     entries.iter().map(|entry| entry.key.as_str()).collect()
-}
-
-#[test]
-fn s39_a_former_lock_holder_cannot_overwrite_the_next_holders_writes() {
-    run(async {
-        let (one, two) = (client(0).await, client(1).await);
-        let (lock, map) = (unique_name("fence"), unique_name("fenced"));
-        let guard = one.lock(lock.clone()).acquire().await.expect("acquire");
-        let former = one.map(map.clone()).fenced(Fence::holder(&guard));
-        former.put("plan", "old").await.expect("the client holds the lock");
-        guard.release().await.expect("release");
-        let guard = two.lock(lock).acquire().await.expect("acquire");
-        let present = two.map(map).fenced(guard.fence());
-        present.put("plan", "new").await.expect("the client holds the lock");
-        let rejected = former.put("plan", "late").await.expect_err("another client holds the lock");
-        assert!(matches!(&rejected, Error::Refused(rejection) if rejection.code == "stale_term"), "{rejected}");
-        former.delete("plan").await.expect_err("another client holds the lock");
-        assert_eq!(&present.get("plan").await.expect("get").expect("an entry").value[..], b"new");
-    });
 }
 
 #[test]

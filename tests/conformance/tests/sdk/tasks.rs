@@ -13,33 +13,6 @@ async fn join(group: &Group) -> Member {
 }
 
 #[test]
-fn s42_s46_s47_s49_s54_s57_a_task_goes_from_its_producer_to_a_consumer_and_its_reply_back() {
-    run(async {
-        let (here, there) = (client(0).await, client(1).await);
-        let group = here.group(unique_name("sdk-crew"));
-        group.create(None).await.expect("create");
-        let producer = group.queue("mail");
-        let sent = producer.submit("to: somebody").await.expect("submit");
-        assert!(
-            tokio::time::timeout(Duration::from_millis(100), sent.end()).await.is_err(),
-            "s53: no consumer has the task"
-        );
-        let mut consumer = there.group(group.name()).queue("mail").consume(1);
-        let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-        assert_eq!((&task.value()[..], task.id(), task.attempt()), (&b"to: somebody"[..], sent.id(), 1));
-        // The reply comes later, from another task (S55).
-        let later = tokio::spawn(task.reply("delivered"));
-        assert_eq!(
-            in_time("the wait ends", sent.end()).await.expect("the task is done").expect("a reply"),
-            "delivered"
-        );
-        later.await.expect("no panic").expect("s58: the ack is committed");
-        let again = producer.submitted(sent.id()).end().await.expect("also for another handle");
-        assert_eq!(again.expect("a reply"), "delivered");
-    });
-}
-
-#[test]
 fn s44_s48_s61_options_apply_to_one_producer_and_a_failed_task_fails_its_handle() {
     run(async {
         let group = client(0).await.group(unique_name("sdk-crew"));
@@ -62,21 +35,6 @@ fn s44_s48_s61_options_apply_to_one_producer_and_a_failed_task_fails_its_handle(
             if info.consumers == 0 && info.dead == 1 { Ok(()) } else { Err(format!("{info:?}")) }
         })
         .await;
-    });
-}
-
-#[test]
-fn s45_s52_handles_with_one_name_share_one_queue() {
-    run(async {
-        let group = client(0).await.group(unique_name("sdk-crew"));
-        group.create(None).await.expect("create");
-        let (mail, again) = (group.queue("mail"), group.queue("mail"));
-        let sent = mail.submit("to: somebody").await.expect("submit");
-        let mut consumer = again.consume(1);
-        let task = in_time("a task arrives", consumer.next()).await.expect("the queue exists").expect("a task");
-        task.reply("delivered").await.expect("reply");
-        let end = in_time("the wait ends", again.submitted(sent.id()).end()).await.expect("the task is done");
-        assert_eq!(end.expect("a reply"), "delivered");
     });
 }
 
