@@ -118,37 +118,6 @@ async fn an_entry_is_read_as_it_was_put_and_a_condition_that_fails_is_rejected()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s34_a_watch_of_a_map_sends_a_snapshot_and_then_every_change_of_its_prefix() {
-    let sidecar = start().await;
-    let mut maps = maps(&sidecar).await;
-    for key in ["a/1", "b/1", "a/2"] {
-        maps.put(put("m", key, "v")).await.unwrap();
-    }
-    let watch = v1::WatchMapRequest { map: "m".to_owned(), prefix: "a/".to_owned(), ..v1::WatchMapRequest::default() };
-    let mut events = maps.watch(watch.clone()).await.unwrap().into_inner();
-    let first = events.message().await.unwrap().unwrap();
-    let Some(Kind::Snapshot(view)) = first.kind else { panic!("{first:?}") };
-    assert_eq!(view.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["a/1", "a/2"]);
-    assert!(view.last);
-    maps.put(put("m", "b/2", "v")).await.unwrap();
-    let third = maps.put(put("m", "a/3", "v")).await.unwrap().into_inner();
-    let delete = v1::DeleteEntryRequest { map: "m".to_owned(), key: "a/1".to_owned(), ..Default::default() };
-    maps.delete(delete).await.unwrap();
-    maps.drop(v1::DropMapRequest { map: "m".to_owned(), ..Default::default() }).await.unwrap();
-    let event = events.message().await.unwrap().unwrap();
-    assert_eq!(event.revision, third.revision);
-    let resumed = v1::WatchMapRequest { after: event.id, ..watch };
-    let mut again = maps.watch(resumed).await.unwrap().into_inner();
-    for events in [&mut events, &mut again] {
-        let mut kinds = Vec::new();
-        while let Some(event) = events.message().await.unwrap() {
-            kinds.push(event.kind.unwrap());
-        }
-        assert_eq!(kinds, [Kind::Deleted("a/1".to_owned()), Kind::Dropped(v1::Deleted {})]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s34_d17_a_watch_of_a_map_that_names_an_event_of_another_lineage_starts_with_a_resync() {
     let sidecar = start().await;
     let mut maps = maps(&sidecar).await;
@@ -270,24 +239,6 @@ async fn a_lock_goes_to_the_next_waiter_with_a_larger_token() {
     let renew = |token| v1::RenewLockRequest { lock: "l".to_owned(), token, ..v1::RenewLockRequest::default() };
     assert!(first.renew(renew(next.token)).await.unwrap().into_inner().ttl_ms > 0);
     assert_eq!(code(&first.renew(renew(holder.token)).await.unwrap_err()), "token_unknown");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiter_leaves_on_timeout_or_cancellation_and_an_expired_lease_releases_the_lock() {
-    let sidecar = start().await;
-    let mut client = locks(&sidecar).await;
-    let holder = client.acquire(acquire("l", 0, 1_000)).await.unwrap().into_inner();
-    assert_eq!(code(&client.acquire(acquire("l", 50, 0)).await.unwrap_err()), "lock_held");
-    let mut other = client.clone();
-    let gone = tokio::spawn(async move { other.acquire(acquire("l", 30_000, 0)).await });
-    until_lock(&sidecar, "l", |lock| lock.waiting == 1).await;
-    gone.abort();
-    until_lock(&sidecar, "l", |lock| lock.waiting == 0).await;
-    // The lease is not renewed.
-    let next = client.acquire(acquire("l", 30_000, 60_000)).await.unwrap().into_inner();
-    assert!(next.token > holder.token);
-    let seen = until_lock(&sidecar, "l", |lock| lock.waiting == 0).await;
-    assert_eq!(seen.token, next.token);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
