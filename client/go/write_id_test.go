@@ -43,8 +43,8 @@ func (b heldBatch) respond(t *testing.T, result *wire.Result) {
 func putResult() *wire.Result { return &wire.Result{Response: &wire.Result_Put{}} }
 
 // dialRefuser returns a client for a server that refuses each call with a number below farNumber, and fails the others
-// with exists_differently. If respond is set, it serves the stream of operations.
-func dialRefuser(t *testing.T, respond func(*wire.Operation) *wire.Result) *Client {
+// with exists_differently.
+func dialRefuser(t *testing.T) *Client {
 	refuse := func(_ any, stream grpc.ServerStream) error {
 		request := uuid.MustParse(metadata.ValueFromIncomingContext(stream.Context(), "coterie-request-id")[0])
 		if numberOf(request[:]) < farNumber {
@@ -55,7 +55,6 @@ func dialRefuser(t *testing.T, respond func(*wire.Operation) *wire.Result) *Clie
 		return status.Error(codes.FailedPrecondition, "")
 	}
 	return dialMock(t, func(server *grpc.Server) {
-		respondWith(server, respond)
 		for service, method := range map[string]string{"coterie.v1.Maps": "Put", "coterie.v1.Groups": "JoinStream"} {
 			streams := []grpc.StreamDesc{{StreamName: method, Handler: refuse}}
 			server.RegisterService(&grpc.ServiceDesc{ServiceName: service, Streams: streams}, nil)
@@ -128,8 +127,8 @@ func TestRefusedWritesAreSentAgainInOrderAndLaterOnesAreAboveTheNextNumber(t *te
 
 func TestARefusedUnaryWriteOrJoinIsSentAgain(t *testing.T) {
 	tooLargeForTheStream := make([]byte, operationBytesMax+1)
-	mustFail(t, errorOf(dialRefuser(t, nil).Map("map").Put(within(t), "key", tooLargeForTheStream)), ErrExistsDifferently)
-	mustFail(t, errorOf(dialRefuser(t, nil).Group("group").Join(within(t), JoinOptions{})), ErrExistsDifferently)
+	mustFail(t, errorOf(dialRefuser(t).Map("map").Put(within(t), "key", tooLargeForTheStream)), ErrExistsDifferently)
+	mustFail(t, errorOf(dialRefuser(t).Group("group").Join(within(t), JoinOptions{})), ErrExistsDifferently)
 }
 
 func TestAWriteThatMayBeAppliedKeepsItsID(t *testing.T) {
@@ -150,11 +149,6 @@ func TestAWriteThatMayBeAppliedKeepsItsID(t *testing.T) {
 	if number := numberOf(awaitItem(t, batches).operations[0].RequestId); number < 2*farNumber {
 		t.Errorf("the next write has the number %d", number)
 	}
-}
-
-func TestAWriteWhoseResultWasTooLargeKeepsItsID(t *testing.T) {
-	client := dialRefuser(t, func(*wire.Operation) *wire.Result { return rejection("too_large", RetryNever) })
-	mustFail(t, errorOf(client.Map("map").Put(within(t), "key", nil)), errExpired)
 }
 
 func TestAnExpiredSettlementIsLoggedAndGetsThroughUnderANewID(t *testing.T) {

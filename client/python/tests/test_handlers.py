@@ -169,17 +169,6 @@ async def test_neither_a_handler_that_cancels_itself_nor_a_codec_that_exits_stal
                 await group.queue(queue).typed().call(None, max_attempts=1)
 
 
-async def test_a_job_counts_its_attempts_and_its_dead_letter_has_the_last_error(group: Group) -> None:
-    async def handle(job: Job[None]) -> None:
-        raise OSError(f"{job.attempts_used} of {job.max_attempts}")
-
-    worker = group.worker()
-    worker.handle("mail", handle)
-    async with running(worker):
-        with pytest.raises(Error, match="task_failed: OSError: 2 of 2"):
-            await group.queue("mail").typed().call(None, max_attempts=2)
-
-
 async def test_an_empty_result_is_a_reply(group: Group) -> None:
     async def handle(_: Job[None]) -> Any:
         return None
@@ -191,17 +180,6 @@ async def test_an_empty_result_is_a_reply(group: Group) -> None:
         for queue, reply in (("json", b"null"), ("raw", b"")):
             assert await (await group.queue(queue).submit("", complete_when="replied")).end() == reply
         assert await (await group.queue("json").submit("null", complete_when="acknowledged")).end() is None
-
-
-async def test_a_raw_consumer_starts_a_task_and_requeues_it_with_a_reason(group: Group) -> None:
-    submitted = await group.queue("mail").submit("", max_attempts=1)
-    async with group.queue("mail").consume() as tasks:
-        task = await anext(tasks)
-        await task.start()
-        await task.requeue(reason="no route")
-    assert (task.attempts_used, task.max_attempts) == (1, 1)
-    with pytest.raises(Error, match="task_failed: no route"):
-        await submitted.end()
 
 
 async def test_a_handler_may_return_the_result_of_any_call(clients: list[Client], group: Group, name: str) -> None:

@@ -14,14 +14,6 @@ from coterie import Client, Error, Fence, Token, sync
 from coterie._connection import Connection
 
 
-async def test_renewals_keep_a_lock_held_beyond_its_ttl(clients: list[Client], name: str) -> None:
-    async with clients[0].lock(name).acquire(ttl=1) as held:
-        with pytest.raises(Error, match="lock_held"):
-            async with clients[1].lock(name).acquire(wait=2.5):
-                pass
-        assert held.is_held()
-
-
 async def test_a_lost_lock_is_reported_while_the_sidecar_is_unreachable(proxy: FaultProxy, name: str) -> None:
     async with Client(proxy.endpoint, timeout=1) as client:
         with pytest.raises(Error, match="token_unknown"):

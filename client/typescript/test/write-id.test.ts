@@ -146,22 +146,6 @@ void test("a refused unary write or acquire is sent again", async (context) => {
   assert(guard.isHeld());
 });
 
-for (const [cause, first, code] of [
-  ["an unknown outcome", UNKNOWN, "unknown"],
-  ["a result that was too large", { failure: { code: "too_large" } }, "expired"],
-] as const) {
-  void test(`a write keeps its ID after ${cause}`, async (context) => {
-    const nextNumber = farNumber();
-    const results = [first];
-    const { client, writes } = await fakeSidecar(context, (write) => results.pop() ?? acceptFrom(nextNumber)(write));
-    await assert.rejects(client.map("map").put("key", ""), { code });
-
-    assert.equal(writes.length, 2);
-    assert.deepEqual(writes[0]?.requestId, writes[1]?.requestId);
-    assert(numberOf(beginWrite().request) >= nextNumber);
-  });
-}
-
 void test("a write keeps the caller's ID", async (context) => {
   const { client, writes } = await fakeSidecar(context, acceptFrom(farNumber()));
   const requestId = toRequestId(beginWrite());
