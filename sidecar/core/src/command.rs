@@ -46,8 +46,8 @@ pub use event::{Event, EventKind, PrimitiveView};
 pub(crate) use fence::attempt_of;
 pub use fence::{Fence, FenceSource, attempt_token};
 pub use group::{
-    FailedShard, GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, MembersPage, MembersQuery,
-    Presence, ShardOp,
+    FailedShard, GroupConfig, GroupEvent, GroupOp, GroupPart, GroupView, LeaveReason, MemberView, MembersPage,
+    MembersQuery, Presence, ShardOp,
 };
 pub use lock::{
     LeaveReason as LockLeaveReason, LockEvent, LockHolder, LockHolders, LockOp, LockRequestState, LockRequestView,

@@ -79,9 +79,11 @@ pub fn primitive_of_query(query: &Query) -> Option<Primitive> {
         Query::Members(query) => Some((&query.group).into()),
         Query::ViewPage(view) => Some((&view.map).into()),
         Query::Lock(lock) => Some(lock.into()),
-        Query::Group(group) | Query::Terms(group) | Query::Member { group, .. } | Query::Shards { group, .. } => {
-            Some(group.into())
-        }
+        Query::Group(group)
+        | Query::GroupPart(group, _)
+        | Query::Terms(group)
+        | Query::Member { group, .. }
+        | Query::Shards { group, .. } => Some(group.into()),
         Query::Queue(queue)
         | Query::Task { queue, .. }
         | Query::DeadLetters { queue, .. }

@@ -53,6 +53,23 @@ impl Crew {
         self.groups.get(patient(get)).await.map(tonic::Response::into_inner)
     }
 
+    async fn step_down(&mut self) -> v1::Group {
+        let step_down = v1::StepDownRequest { group: "crew".into(), ..Default::default() };
+        self.groups.step_down(patient(step_down)).await.unwrap().into_inner()
+    }
+
+    /// Returns a position whose events the member has dropped. It keeps them up to an eighth of its memory.
+    async fn forgotten_position(&mut self) -> String {
+        let next_page = self.get("first").await.unwrap().next_page;
+        for round in 0..MEMBER_LIMIT_BYTES / 8 / METADATA_BYTES as u64 {
+            let metadata = [("large".to_owned(), format!("{round:0METADATA_BYTES$}"))].into();
+            let set =
+                v1::SetMetadataRequest { group: "crew".into(), member: self.ids[0], metadata, ..Default::default() };
+            self.groups.set_metadata(patient(set)).await.unwrap();
+        }
+        next_page.rsplit_once('-').unwrap().1.to_owned()
+    }
+
     async fn remove_last(&mut self) -> u64 {
         let leave = v1::LeaveRequest { group: "crew".into(), member: self.ids.pop().unwrap(), ..Default::default() };
         self.groups.leave(patient(leave.clone())).await.unwrap();
@@ -111,11 +128,10 @@ async fn pages_whose_view_is_lost_start_again_and_a_wrong_page_is_refused() {
 }
 
 #[tokio::test]
-async fn a_write_to_a_large_group_returns_no_members_and_a_join_returns_all() {
+async fn a_write_and_a_join_return_all_members_of_a_group_that_fits_one_answer() {
     let mut crew = Crew::of(THREE_PAGES).await;
-    let step_down = v1::StepDownRequest { group: "crew".into(), ..Default::default() };
-    let changed = crew.groups.step_down(patient(step_down)).await.unwrap().into_inner();
-    assert_eq!((ids(&changed), changed.next_page.as_str(), changed.releasing), (Vec::new(), "first", true));
+    let changed = crew.step_down().await;
+    assert_eq!((ids(&changed), changed.next_page.as_str()), (crew.ids.clone(), ""));
 
     let member = crew.ids[100];
     let set = v1::SetMetadataRequest { group: "crew".into(), member, ..Default::default() };
@@ -124,6 +140,17 @@ async fn a_write_to_a_large_group_returns_no_members_and_a_join_returns_all() {
     let joined = crew.groups.join(patient(join_request(false))).await.unwrap().into_inner();
     crew.ids.push(joined.member.unwrap().id);
     assert_eq!(ids(&joined.group.unwrap()), crew.ids);
+}
+
+#[tokio::test]
+async fn beyond_one_answer_a_write_points_to_the_pages_and_a_join_for_all_members_leaves_none_behind() {
+    let mut crew = Crew::of(BEYOND_ONE_ANSWER).await;
+    let changed = crew.step_down().await;
+    assert_eq!((ids(&changed), changed.next_page.as_str(), changed.releasing), (Vec::new(), "first", true));
+
+    let refused = crew.groups.join(patient(join_request(false))).await.unwrap_err();
+    assert!(refused.message().contains("read in pages"), "{refused}");
+    assert_eq!(view_of(&mut crew.watch(String::new(), true).await).await.0, crew.ids);
 }
 
 #[tokio::test]
@@ -138,32 +165,34 @@ async fn a_snapshot_beyond_one_answer_arrives_in_pages_and_then_each_change() {
 }
 
 #[tokio::test]
-async fn a_resync_of_a_large_group_arrives_in_pages_or_whole_as_its_watcher_asks() {
-    let mut crew = Crew::of(THREE_PAGES).await;
-    let next_page = crew.get("first").await.unwrap().next_page;
-    let position = next_page.rsplit_once('-').unwrap().1;
+async fn a_resync_beyond_one_answer_arrives_in_pages_and_suspends_a_watcher_without_pages_until_it_fits() {
+    let mut crew = Crew::of(BEYOND_ONE_ANSWER).await;
+    let position = crew.forgotten_position().await;
+    assert_eq!(view_of(&mut crew.watch(position.clone(), true).await).await, (crew.ids.clone(), 10));
 
-    // The member keeps events up to an eighth of its memory.
-    for round in 0..MEMBER_LIMIT_BYTES / 8 / METADATA_BYTES as u64 {
-        let metadata = [("large".to_owned(), format!("{round:0METADATA_BYTES$}"))].into();
-        let set = v1::SetMetadataRequest { group: "crew".into(), member: crew.ids[0], metadata, ..Default::default() };
-        crew.groups.set_metadata(patient(set)).await.unwrap();
+    let mut events = crew.watch(position, false).await;
+    let connection = |state: v1::SessionState| Some(Kind::Connection(v1::Connection { state: state.into() }));
+    assert_eq!(events.message().await.unwrap().unwrap().kind, connection(v1::SessionState::Suspended));
+    while crew.ids.len() > THREE_PAGES {
+        crew.remove_last().await;
     }
-
-    for (paged, pages) in [(true, 3), (false, 1)] {
-        let mut events = crew.watch(position.to_owned(), paged).await;
-        assert_eq!(view_of(&mut events).await, (crew.ids.clone(), pages));
-    }
+    let (members, pages) = view_of(&mut events).await;
+    assert!(members.starts_with(&crew.ids) && pages == 1);
+    assert_eq!(events.message().await.unwrap().unwrap().kind, connection(v1::SessionState::Live));
 }
 
 #[tokio::test]
-async fn a_barrier_counts_the_members_of_a_group_beyond_one_answer() {
+async fn a_barrier_counts_the_members_of_a_group_beyond_one_answer_also_after_a_resync() {
     let mut crew = Crew::of(BEYOND_ONE_ANSWER).await;
-    let members = u32::try_from(BEYOND_ONE_ANSWER).unwrap();
+    crew.forgotten_position().await;
+    let (members, member) = (u32::try_from(BEYOND_ONE_ANSWER).unwrap() + 1, crew.ids[0]);
     let wait =
-        |members| v1::WaitForMembersRequest { group: "crew".into(), members, wait_ms: 200, ..Default::default() };
-
-    crew.groups.wait_for_members(patient(wait(members))).await.unwrap();
-    let missed = crew.groups.wait_for_members(patient(wait(members + 1))).await.unwrap_err();
+        |wait_ms| v1::WaitForMembersRequest { group: "crew".into(), members, member, wait_ms, ..Default::default() };
+    let missed = crew.groups.wait_for_members(patient(wait(200))).await.unwrap_err();
     assert_eq!(missed.code(), tonic::Code::DeadlineExceeded);
+
+    let mut waiter = crew.groups.clone();
+    let (opened, joined) =
+        tokio::join!(waiter.wait_for_members(patient(wait(60_000))), crew.groups.join(patient(join_request(true))));
+    assert!(opened.is_ok() && joined.is_ok(), "{opened:?}");
 }

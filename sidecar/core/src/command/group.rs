@@ -276,11 +276,23 @@ pub struct MembersPage {
     pub more: bool,
 }
 
+/// What a reader needs of a group's members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GroupPart {
+    /// Only the leader.
+    Leader,
+    /// All members, without metadata.
+    Outline,
+}
+
 impl GroupView {
-    /// Drops the members' metadata, for a reader that only needs to know who they are.
-    pub fn drop_metadata(&mut self) {
+    /// Drops all but a part.
+    pub fn narrow_to(&mut self, part: GroupPart) {
         let empty = Arc::default();
-        self.members.iter_mut().for_each(|member| member.metadata = Arc::clone(&empty));
+        match part {
+            GroupPart::Leader => self.members.retain(|member| Some(member.id) == self.leader),
+            GroupPart::Outline => self.members.iter_mut().for_each(|member| member.metadata = Arc::clone(&empty)),
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entries::Entry;
 use super::fence::Fence;
-use super::group::{GroupView, MembersPage, MembersQuery};
+use super::group::{GroupPart, GroupView, MembersPage, MembersQuery};
 use super::listing::{ListPage, ListQuery};
 use super::lock::LockView;
 use super::map::{EntryPage, ViewPage, ViewQuery};
@@ -141,6 +141,8 @@ pub enum Query {
     /// A page of a group's members, as they were at the first page; `group_unknown` if there is no group for a first page.
     /// Needs machine version 14.
     Members(Box<MembersQuery>),
+    /// Like [`Query::Group`], with only a part of the members. Needs machine version 14.
+    GroupPart(GroupName, GroupPart),
 }
 
 /// The result of a query.

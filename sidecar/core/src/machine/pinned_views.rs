@@ -96,7 +96,8 @@ impl PinnedViews {
             && group.last_event == as_of
         {
             let found = group.members_page(query.after, machine.revision);
-            view.note_read(found.more, now_ms);
+            // Other readers may not have reached the last page.
+            view.note_read(true, now_ms);
             return Ok(Some(found));
         }
 

@@ -24,6 +24,7 @@ impl Machine {
             Query::Revision => {}
             Query::Group(_)
             | Query::Members(_)
+            | Query::GroupPart(..)
             | Query::Terms(_)
             | Query::Shards { .. }
             | Query::Groups
@@ -51,6 +52,11 @@ impl Machine {
                 let mut view = group.view(self.revision);
                 view.suspensions = group.suspensions.iter().map(|(id, it)| (*id, it.reason.clone())).collect();
                 Ok(QueryResult::Group(Box::new(view)))
+            }
+            Query::GroupPart(name, part) => {
+                validate::name("group", name.as_str())?;
+                let group = self.groups.get(name).ok_or_else(|| group::unknown(name))?;
+                Ok(QueryResult::Group(Box::new(group.part_view(*part, self.revision))))
             }
             Query::Members(query) => Ok(QueryResult::Members(self.current_members_page(query)?.map(Box::new))),
             Query::Shards { group, selection } => {

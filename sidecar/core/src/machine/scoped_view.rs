@@ -1,7 +1,7 @@
 //! Views of a part of a primitive, whose cost does not depend on the size of the rest.
 
 use super::Machine;
-use crate::command::{PrimitiveView, ShardSelection, WatchScope};
+use crate::command::{GroupPart, PrimitiveView, ShardSelection, WatchScope};
 use crate::ids::{GroupName, Primitive, PrimitiveKind};
 
 impl Machine {
@@ -23,8 +23,7 @@ impl Machine {
             WatchScope::ShardsOf(member) => shards(ShardSelection::Member(*member)),
             WatchScope::Election => {
                 let Some(group) = self.groups.get(&GroupName::from(name)) else { return self.view(primitive) };
-                let leader = group.leader.and_then(|id| group.members.get(&id));
-                Some(PrimitiveView::Group(group.view_of(leader, self.revision)))
+                Some(PrimitiveView::Group(group.part_view(GroupPart::Leader, self.revision)))
             }
             WatchScope::Sidecar(sidecar) => {
                 let name = GroupName::from(name);
@@ -32,7 +31,7 @@ impl Machine {
                 let ids = self.sessions.group_members(sidecar, &name);
                 let members = ids.iter().filter_map(|id| group.members.get(id));
                 let mut view = group.view_of(members, self.revision);
-                view.drop_metadata();
+                view.narrow_to(GroupPart::Outline);
                 Some(PrimitiveView::Group(view))
             }
         }

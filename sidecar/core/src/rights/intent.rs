@@ -82,6 +82,7 @@ impl<'a> Intent<'a> {
             Query::Group(_)
             | Query::Groups
             | Query::Members(_)
+            | Query::GroupPart(..)
             | Query::Terms(_)
             | Query::Shards { .. }
             | Query::Member { .. }
@@ -259,7 +260,11 @@ pub fn query_target(query: &Query) -> String {
         Query::Entry { map, .. } | Query::FencedEntry { map, .. } | Query::Entries { map, .. } => format!("map/{map}"),
         Query::ViewPage(view) => format!("map/{}", view.map),
         Query::Lock(lock) => format!("lock/{lock}"),
-        Query::Group(group) | Query::Terms(group) | Query::Member { group, .. } | Query::Shards { group, .. } => {
+        Query::Group(group)
+        | Query::GroupPart(group, _)
+        | Query::Terms(group)
+        | Query::Member { group, .. }
+        | Query::Shards { group, .. } => {
             format!("group/{group}")
         }
         Query::Queue(queue)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason};
-use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId, Rejection};
+use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt as _};
@@ -115,6 +115,10 @@ pub struct GroupFeed {
     selection: MemberSelection,
     /// The rest of the view that is being sent.
     next_page: Option<Box<(PageCursor, ReadKind, ViewKind)>>,
+    /// Whether a view from the watched replica has omitted the members, so that the feed must read them.
+    owes_view: bool,
+    /// Whether the watcher was told that it is suspended because that read fails.
+    is_view_late: bool,
     /// Whether the feed is part of a join stream, which a denial must not end.
     has_member: bool,
     is_finished: bool,
@@ -151,6 +155,8 @@ impl GroupFeed {
             suspended: false,
             selection: MemberSelection::All,
             next_page: None,
+            owes_view: false,
+            is_view_late: false,
             has_member,
             is_finished: false,
         }
@@ -164,6 +170,7 @@ impl GroupFeed {
     /// Returns the message that carries a view of the group, or a page of it. The feed sends the further pages next.
     pub fn send_view(&mut self, read: &GroupRead, kind: ReadKind, change: ViewKind) -> v1::GroupEvent {
         self.order.view(&read.view);
+        self.owes_view = false;
         self.next_page = read.next.map(|cursor| Box::new((cursor, kind, change)));
 
         let group = convert::group_page(read, self.partition.group.as_str(), kind);
@@ -181,35 +188,43 @@ impl GroupFeed {
 
     /// Returns the next message, or `None` after the group was deleted or when the process stops.
     async fn next(&mut self) -> Option<PositionedEvent> {
-        if let Some(rest) = self.next_page.take() {
-            let event = Box::pin(self.send_page(*rest)).await?;
-            return Some(PositionedEvent { event, at: self.order.at.unwrap_or_default() });
-        }
-
         while !self.is_finished {
-            let item = tokio::select! {
-                biased;
-                () = self.backend.stopping.cancelled() => return None,
-                item = self.items.next() => item?,
-            };
-            if let WatchUpdate::NewLineage(lineage) = item {
-                (self.lineage, self.order) = (lineage, EventOrder::default());
-                continue;
-            }
-            let event = match self.order.admit(&item) {
-                OrderVerdict::Send if omits_members(&item) => {
-                    self.order = EventOrder::default();
-                    self.verify().await
-                }
-                OrderVerdict::Send => self.send(item),
-                OrderVerdict::Skip => None,
-                OrderVerdict::Verify => self.verify().await,
+            let event = if let Some(rest) = self.next_page.take() {
+                Some(Box::pin(self.send_page(*rest)).await?)
+            } else if self.owes_view {
+                Some(Box::pin(self.verify()).await?)
+            } else if std::mem::take(&mut self.is_view_late) && !self.suspended {
+                Some(connection(SessionState::Live))
+            } else {
+                let item = tokio::select! {
+                    biased;
+                    () = self.backend.stopping.cancelled() => return None,
+                    item = self.items.next() => item?,
+                };
+                self.handle(item).await
             };
             if let Some(event) = event {
                 return Some(PositionedEvent { event, at: self.order.at.unwrap_or_default() });
             }
         }
         None
+    }
+
+    async fn handle(&mut self, item: WatchUpdate<GroupView>) -> Option<v1::GroupEvent> {
+        if let WatchUpdate::NewLineage(lineage) = item {
+            (self.lineage, self.order) = (lineage, EventOrder::default());
+            return None;
+        }
+
+        match self.order.admit(&item) {
+            OrderVerdict::Send if omits_members(&item) => {
+                self.owes_view = true;
+                None
+            }
+            OrderVerdict::Send => self.send(item),
+            OrderVerdict::Skip => None,
+            OrderVerdict::Verify => Box::pin(self.verify()).await,
+        }
     }
 
     fn send(&mut self, item: WatchUpdate<GroupView>) -> Option<v1::GroupEvent> {
@@ -225,8 +240,7 @@ impl GroupFeed {
             }
             WatchUpdate::Connection(state) => {
                 self.suspended = state != SessionState::Live;
-                let state = convert::session_state(state);
-                without_position(Kind::Connection(v1::Connection { state }))
+                connection(state)
             }
             WatchUpdate::NewLineage(_) => return None,
         })
@@ -242,7 +256,8 @@ impl GroupFeed {
     async fn send_page(&mut self, (cursor, kind, change): (PageCursor, ReadKind, ViewKind)) -> Option<v1::GroupEvent> {
         let (page, deadline) = (MemberSelection::Page(Some(cursor)), Deadline::for_request(&self.backend.env));
         let read = self.backend.router.read_group(&self.partition, &self.group, page, kind, deadline).await.ok()?;
-        Some(self.send_view(&read, kind, change))
+        // A stale read may start again on a replica that is behind the watch.
+        (Some(position_of(&read.view)) >= self.order.at).then(|| self.send_view(&read, kind, change))
     }
 
     fn send_gone(&mut self) -> v1::GroupEvent {
@@ -255,16 +270,21 @@ impl GroupFeed {
         loop {
             match self.backend.router.find_group(&self.partition, &self.group, self.selection).await {
                 // The replica lags, and its missing events will follow.
-                Ok(Some(read)) if self.order.at.is_some_and(|at| position_of(&read.view) >= at) => return None,
+                Ok(Some(read)) if !self.owes_view && self.order.at.is_some_and(|at| position_of(&read.view) >= at) => {
+                    return None;
+                }
                 Ok(Some(read)) => {
                     return Some(self.send_view(&read, ReadKind::Linearizable, v1::group_event::Kind::Resync));
                 }
                 Ok(None) => return Some(self.send_gone()),
-                Err(Rejection { code, .. })
-                    if code == ErrorCode::TooLarge || (code == ErrorCode::Forbidden && !self.has_member) =>
-                {
+                Err(rejection) if rejection.code == ErrorCode::Forbidden && !self.has_member => {
                     self.is_finished = true;
                     return None;
+                }
+                Err(rejection) if self.owes_view && !self.is_view_late => {
+                    tracing::warn!(group = %self.group, %rejection, "watch suspended until its group can be read");
+                    self.is_view_late = true;
+                    return Some(connection(SessionState::Suspended));
                 }
                 Err(rejection) => tracing::debug!(group = %self.group, %rejection, "reading a watched group failed"),
             }
@@ -301,6 +321,10 @@ fn group_updates(
 fn changes_members(item: &WatchUpdate<GroupView>) -> bool {
     let WatchUpdate::Event(event) = item else { return false };
     matches!(event.kind, EventKind::Group(GroupEvent::Joined(_) | GroupEvent::Left { .. } | GroupEvent::Updated(_)))
+}
+
+fn connection(state: SessionState) -> v1::GroupEvent {
+    without_position(v1::group_event::Kind::Connection(v1::Connection { state: convert::session_state(state) }))
 }
 
 fn omits_members(item: &WatchUpdate<GroupView>) -> bool {

@@ -42,6 +42,7 @@ mod entry_pages;
 mod fenced_reads;
 mod fences;
 mod groups;
+mod joins;
 mod listings;
 mod locks;
 mod maps;

@@ -1,10 +1,10 @@
-//! Reads a group in pages, so that no reader needs room for all its members' metadata.
+//! Reads a group in pages or in part, so that no reader needs room for all its members' metadata.
 //!
 //! The later pages come from the view that the first has pinned. If that view is lost, the pages start again.
 
 use std::fmt;
 
-use coterie_core::command::{GroupView, MembersPage, MembersQuery, Query, QueryResult};
+use coterie_core::command::{GroupPart, GroupView, MembersPage, MembersQuery, Query, QueryResult};
 use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId, Rejection, Revision, version};
 use coterie_replication::{Read, ReadKind};
 
@@ -105,31 +105,36 @@ impl Router {
         kind: ReadKind,
         deadline: Deadline,
     ) -> Result<GroupRead, Rejection> {
-        let narrow = match selection {
-            MemberSelection::All => {
-                return self.first_page(partition, Query::Group(group.clone()), kind, deadline).await;
+        let whole = || Query::Group(group.clone());
+        match selection {
+            MemberSelection::Leader => self.part(partition, group, GroupPart::Leader, kind, deadline).await,
+            MemberSelection::Outline => self.part(partition, group, GroupPart::Outline, kind, deadline).await,
+            MemberSelection::Page(cursor) if self.has_group_pages() => {
+                self.page(partition, group, cursor, kind, deadline).await
             }
-            MemberSelection::Page(cursor) => return self.page(partition, group, cursor, kind, deadline).await,
-            MemberSelection::Leader => {
-                |view: &mut GroupView| view.members.retain(|member| Some(member.id) == view.leader)
-            }
-            MemberSelection::Outline => GroupView::drop_metadata,
-        };
-
-        let (mut members, mut cursor) = (Vec::new(), None);
-        loop {
-            let mut page = self.page(partition, group, cursor, kind, deadline).await?;
-            if !page.continues {
-                members.clear();
-            }
-            narrow(&mut page.view);
-            members.append(&mut page.view.members);
-
-            cursor = page.next;
-            if cursor.is_none() {
-                return Ok(GroupRead::complete(GroupView { members, ..page.view }, page.stale_ms));
+            MemberSelection::Page(_) | MemberSelection::All => {
+                self.first_page(partition, whole(), kind, deadline).await
             }
         }
+    }
+
+    fn has_group_pages(&self) -> bool {
+        self.machine_version() >= version::GROUP_PAGES
+    }
+
+    async fn part(
+        &self,
+        partition: &PartitionId,
+        group: &GroupName,
+        part: GroupPart,
+        kind: ReadKind,
+        deadline: Deadline,
+    ) -> Result<GroupRead, Rejection> {
+        let group = group.clone();
+        let query = if self.has_group_pages() { Query::GroupPart(group, part) } else { Query::Group(group) };
+        let mut read = self.first_page(partition, query, kind, deadline).await?;
+        read.view.narrow_to(part);
+        Ok(read)
     }
 
     async fn page(
@@ -140,10 +145,6 @@ impl Router {
         kind: ReadKind,
         deadline: Deadline,
     ) -> Result<GroupRead, Rejection> {
-        if self.machine_version() < version::GROUP_PAGES {
-            return self.first_page(partition, Query::Group(group.clone()), kind, deadline).await;
-        }
-
         let query = |as_of, after| Query::Members(Box::new(MembersQuery { group: group.clone(), as_of, after }));
         if let Some(cursor) = cursor
             && cursor.lineage == self.lineage(partition)?

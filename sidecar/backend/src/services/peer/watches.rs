@@ -138,8 +138,10 @@ impl ServedWatch {
             None => {
                 // An event has waited in its backlog.
                 if !matches!(*frame, PeerWatchFrame::Event(_)) {
-                    // A view of shards has no pages.
-                    check_answer_size(frame.memory_bytes(), &self.all_answers).ok()?;
+                    // A view of shards has no pages. Its watcher counts as suspended until it fits.
+                    if self.scope == WatchScope::Shards {
+                        check_answer_size(frame.memory_bytes(), &self.all_answers).ok()?;
+                    }
                     self.answers.room_for(frame.memory_bytes()).await;
                 }
                 grpc_streams::frame(&frame.encode())

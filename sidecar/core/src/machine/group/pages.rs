@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Group, Member, unknown};
 use crate::code::Rejection;
 use crate::command::listing::page;
-use crate::command::{GroupView, MembersPage, MembersQuery, Reply};
+use crate::command::{GroupPart, GroupView, MembersPage, MembersQuery, Reply};
 use crate::ids::{MemberId, Revision};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::machine::Machine;
@@ -23,6 +23,15 @@ impl Group {
     /// Returns the view for the reply to a change of one member, which lists no other.
     pub(in crate::machine) fn member_view(&self, id: MemberId, revision: Revision) -> GroupView {
         self.view_of(self.members.get(&id), revision)
+    }
+
+    pub(in crate::machine) fn part_view(&self, part: GroupPart, revision: Revision) -> GroupView {
+        let mut view = match part {
+            GroupPart::Leader => self.view_of(self.leader.and_then(|id| self.members.get(&id)), revision),
+            GroupPart::Outline => self.view(revision),
+        };
+        view.narrow_to(part);
+        view
     }
 
     /// Returns the reply to a member's join. A brief one lists no other member, and neither does that of a large group.

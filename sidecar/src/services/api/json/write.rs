@@ -108,6 +108,7 @@ mod tests {
             }],
             "config": {"release_timeout_ms": "5000", "max_members": 10},
             "config_revision": "3", "revision": "9", "consistency": "linearizable", "stale_ms": "0",
+            "next_page": "", "continues": false,
         });
         assert_eq!(message(&group, &[]), expected.to_string());
     }

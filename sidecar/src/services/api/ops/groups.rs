@@ -1,7 +1,6 @@
 //! Operations on groups.
 
 use coterie_core::command::{Command, GroupConfig, GroupOp, GroupView, Query, QueryResult, Reply, WatchScope};
-use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
 use coterie_core::machine::Ownership;
 use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate};
 use coterie_proto::v1;
@@ -11,16 +10,17 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::Instant;
 
 use super::{Caller, OperationClass, Ops, Result, is_unanswered, read_kind, unconfirmed_absence, unexpected_reply};
+use crate::applications::presence::SelfState;
 use crate::applications::presence::state::position_of;
-use crate::applications::presence::{JoinParams, MemberOptions, MembershipGuard, PresenceKind, SelfState, ShardClaim};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
+use crate::base::retry::is_transient;
 use crate::routing::location::PrimitiveLocation;
 use crate::routing::router::group_reads::{GroupRead, MemberSelection, PageCursor};
 use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert::{self, Freshness};
-use crate::services::api::feed::{self, EventOrder, GroupFeed, JoinFeed, ViewKind};
+use crate::services::api::feed::{self, EventOrder, GroupFeed, ViewKind};
 use crate::services::api::watch_permit::WatchPermit;
 
 /// The `page` that starts to read a group in pages.
@@ -85,10 +85,8 @@ impl Ops {
                 convert::nonzero("if_config_revision", request.if_config_revision)?.map(Revision);
             let partial = requested.release_timeout_ms.is_none() || requested.max_members.is_none();
             let current = if partial {
-                let view = self
-                    .read(&location, MemberSelection::Page(None), ReadKind::Linearizable, caller.deadline)
-                    .await?
-                    .view;
+                let view =
+                    self.read(&location, MemberSelection::Leader, ReadKind::Linearizable, caller.deadline).await?.view;
                 if_config_revision = if_config_revision.or(Some(view.config_revision));
                 view.config
             } else {
@@ -123,79 +121,6 @@ impl Ops {
             Ok(v1::DeleteGroupResponse { revision: revision.0 })
         })
         .await
-    }
-
-    /// Joins with a lease.
-    pub async fn join(&self, call: ParsedMetadata, request: v1::JoinRequest) -> Result<v1::JoinResponse> {
-        self.run("join", call, join_class(&request), async |caller| {
-            let ttl_ms = if request.ttl_ms == 0 { SESSION_TTL_MS_DEFAULT } else { request.ttl_ms };
-            validate::ttl_ms(ttl_ms)?;
-            let claim = self.shard_claim_of_join(&request)?;
-            let join = self.join_params(caller, request, PresenceKind::Lease { ttl_ms })?;
-            let (membership, view) = self.join_in_turn(join, claim).await?;
-            Ok(feed::joined(self.backend(), &membership, &view))
-        })
-        .await
-    }
-
-    /// Joins with a stream. The membership lasts until the returned stream is dropped.
-    pub async fn join_stream(
-        &self,
-        call: ParsedMetadata,
-        request: v1::JoinRequest,
-    ) -> Result<BoxStream<'static, v1::JoinStreamResponse>> {
-        self.run("join_stream", call, join_class(&request), async |caller| {
-            if request.ttl_ms != 0 {
-                return Err(invalid("ttl_ms", "applies only to leases; leave it out when joining with a stream"));
-            }
-            let permit = self.claim_permit()?;
-            let claim = self.shard_claim_of_join(&request)?;
-            let join = self.join_params(caller, request, PresenceKind::Stream)?;
-            let is_brief = join.is_brief;
-            let (membership, view) = self.join_in_turn(join, claim).await?;
-            let events = (!is_brief).then(|| {
-                let (partition, after) = (membership.partition(), Some(position_of(&view)));
-                let watch = self.backend().router.lazy_watch(partition, &(&view.name).into(), WatchScope::Whole, after);
-                // The end of the stream would leave the group, while a leadership may still be promised.
-                let watch = watch.outlasting_denials();
-                let (group, order) = (view.name.clone(), EventOrder::after(after, view.leader));
-                let (backend, member) = (self.backend().clone(), Some(membership.state()));
-                GroupFeed::new(backend, partition.clone(), group, watch, order, member, &self.inner.fan_out)
-            });
-            Ok(JoinFeed::new(self.backend().clone(), membership, &view, events).into_stream(permit).boxed())
-        })
-        .await
-    }
-
-    async fn join_in_turn(&self, join: JoinParams, claim: Option<ShardClaim>) -> Result<(MembershipGuard, GroupView)> {
-        let wait_limit = self.half_deadline(join.deadline).remaining(&self.backend().env);
-        // Lagging streams must not fail a join; they resync instead.
-        let _ = tokio::time::timeout(wait_limit, self.inner.fan_out.admit_join()).await;
-
-        let deadline = join.deadline;
-        let mut joined = self.backend().presences.join(join).await?;
-        if joined.1.omits_members {
-            joined.1 = Box::pin(self.read_after_join(&joined, deadline)).await?;
-        }
-        if let Some(claim) = claim {
-            Box::pin(self.take_shards_after_join(&joined, claim, deadline)).await?;
-        }
-        Ok(joined)
-    }
-
-    /// Reads the members that the reply to a join has left out.
-    async fn read_after_join(
-        &self,
-        (membership, reply): &(MembershipGuard, GroupView),
-        deadline: Deadline,
-    ) -> Result<GroupView> {
-        let (router, partition) = (&self.backend().router, membership.partition());
-        let read = router.read_group(partition, &reply.name, MemberSelection::All, ReadKind::Linearizable, deadline);
-        let view = read.await?.view;
-        if view.members.iter().all(|member| member.id != membership.id()) {
-            return Err(member_gone(membership.id().0, reply.name.as_str()));
-        }
-        Ok(view)
     }
 
     /// Renews the lease of a local membership.
@@ -423,35 +348,6 @@ impl Ops {
         self.locate(PrimitiveKind::Group, group, partition_group)
     }
 
-    fn join_params(&self, caller: Caller, request: v1::JoinRequest, kind: PresenceKind) -> Result<JoinParams> {
-        let v1::JoinRequest {
-            group,
-            partition_group,
-            metadata,
-            zone,
-            ttl_ms: _,
-            candidate,
-            brief: is_brief,
-            shards: _,
-            max_shards: _,
-            rebalance_delay_ms: _,
-            confirm_timeout_ms,
-            outlasts_drain,
-        } = request;
-        let candidate = candidate.unwrap_or(true);
-        let metadata = metadata.into_iter().collect();
-        validate::metadata(&metadata)?;
-        validate::label("zone", &zone)?;
-        validate::confirm_timeout_ms(confirm_timeout_ms)?;
-
-        let confirm_timeout_ms =
-            confirm_timeout_ms.map(|ms| if ms == 0 { self.backend().session_timeout_ms } else { ms });
-        let options = MemberOptions { confirm_timeout_ms, outlasts_drain };
-        let location = self.known_group_location(&group, &partition_group)?;
-        let Caller { request, minted, deadline } = caller;
-        Ok(JoinParams { location, metadata, zone, candidate, kind, options, is_brief, request, minted, deadline })
-    }
-
     /// Runs an operation that only locates a group and changes it.
     async fn run_change(
         &self,
@@ -480,7 +376,23 @@ impl Ops {
         if let Some(audit) = audit {
             audit.finish(&written);
         }
-        group_of(written?.1, location)
+        let changed = group_of(written?.1, location)?;
+        if changed.next_page.is_empty() {
+            return Ok(changed);
+        }
+
+        // Callers expect all members, and need not know pages.
+        match Box::pin(self.read(location, MemberSelection::All, ReadKind::Linearizable, caller.deadline)).await {
+            Ok(read) => Ok(convert::group_page(&read, location.partition.group.as_str(), ReadKind::Linearizable)),
+            Err(rejection) if is_transient(rejection.code) => {
+                let message = format!(
+                    "the change is applied, but its group could not be read; retry with the same request ID. The cause is \
+                     {rejection}"
+                );
+                Err(Rejection::new(ErrorCode::Unknown, message))
+            }
+            Err(_) => Ok(changed),
+        }
     }
 
     pub(super) async fn read(
@@ -517,17 +429,13 @@ fn page_selection(page: &str) -> Result<MemberSelection> {
     }
 }
 
-fn join_class(request: &v1::JoinRequest) -> OperationClass {
-    if request.outlasts_drain && request.shards == 0 { OperationClass::Ordinary } else { OperationClass::NewClaim }
-}
-
 /// Returns the changed member from the reply's group.
 fn changed_member(group: v1::Group, member: u64) -> Result<v1::Member> {
     // The reply to a resent request shows the current group, which the member may have left.
     group.members.into_iter().find(|other| other.id == member).ok_or_else(|| member_gone(member, &group.name))
 }
 
-fn member_gone(member: u64, group: &str) -> Rejection {
+pub(super) fn member_gone(member: u64, group: &str) -> Rejection {
     Rejection::new(ErrorCode::MemberUnknown, format!("member {member} is no longer in group `{group}`: join again"))
 }
 

@@ -1,8 +1,8 @@
 //! Operations on the shards of a group.
 
-use coterie_core::command::{GroupView, ShardSelection, WatchScope};
+use coterie_core::command::{ShardSelection, WatchScope};
 use coterie_core::limits::SHARDS_MAX;
-use coterie_core::{ErrorCode, MemberId, Rejection, Token, validate};
+use coterie_core::{MemberId, Token, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::shards_event::Kind;
 use coterie_replication::ReadKind;
@@ -11,10 +11,9 @@ use futures_util::stream::{BoxStream, StreamExt as _};
 use super::{
     OperationClass, Ops, Result, is_unanswered, one_short_line, read_kind, unconfirmed_absence, validate_shard,
 };
-use crate::applications::presence::{MembershipGuard, ShardClaim};
+use crate::applications::presence::ShardClaim;
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
-use crate::base::retry::is_transient;
 use crate::routing::location::{GroupAddress, PrimitiveLocation};
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::shard_feed::{self, ShardFeed};
@@ -48,35 +47,6 @@ impl Ops {
     fn shard_claim(&self, count: u32, max: Option<u32>, rebalance_delay_ms: Option<u64>) -> Result<ShardClaim> {
         validate::shards(count, max, rebalance_delay_ms)?;
         Ok(ShardClaim { count, max, rebalance_delay_ms })
-    }
-
-    /// Completes a join that takes shards. If the claim is refused, the member leaves again.
-    pub(super) async fn take_shards_after_join(
-        &self,
-        (membership, view): &(MembershipGuard, GroupView),
-        claim: ShardClaim,
-        deadline: Deadline,
-    ) -> Result<()> {
-        let (presences, router) = (&self.backend().presences, &self.backend().router);
-        let (address, member) = ((membership.partition().clone(), view.name.clone()), membership.id());
-        // The join has used the caller's request ID. A resent join repeats the same claim, which changes nothing.
-        let Err(rejection) = presences.take_shards(&address, member, claim, router.mint(), deadline).await else {
-            return Ok(());
-        };
-
-        // A lease stays until it expires, because the application may resend the join.
-        if membership.ttl_ms() != 0 && is_transient(rejection.code) {
-            let message = format!(
-                "member {member} has joined, but may not take shards yet; retry with the same request ID, or its lease \
-                 expires. The cause is {rejection}"
-            );
-            return Err(Rejection::new(ErrorCode::Unknown, message));
-        }
-
-        if let Err(rejection) = presences.leave(&address, member, router.mint(), deadline).await {
-            tracing::debug!(group = %view.name, member = member.0, %rejection, "leaving after refused shards failed");
-        }
-        Err(rejection)
     }
 
     /// Returns the shards that this sidecar promises to a local member.

@@ -219,7 +219,13 @@ impl Ops {
         while barrier.state() == BarrierState::Closed {
             match watch.next().await.and_then(WatchUpdate::group) {
                 Some(WatchUpdate::Event(event)) if barrier.apply(event.id, &event.kind) => {}
-                Some(WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view))) if view.omits_members => break,
+                Some(WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view))) if view.omits_members => {
+                    let (router, group) = (&self.backend().router, &view.name);
+                    match router.find_group(&location.partition, group, MemberSelection::Outline).await {
+                        Ok(Some(read)) => barrier.resync(&read.view),
+                        Ok(None) | Err(_) => break,
+                    }
+                }
                 Some(WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view))) => barrier.resync(&view),
                 Some(WatchUpdate::Connection(_)) => {}
                 Some(WatchUpdate::Event(_) | WatchUpdate::Resync(None) | WatchUpdate::NewLineage(_)) | None => break,
