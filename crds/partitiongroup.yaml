@@ -147,7 +147,8 @@ spec:
                 description: |-
                   Dedicated pods, named `CLUSTER-NAME-0` and so on, that host only this partition group. They run the sidecar
                   without the application, and inherit the image pull secrets, node selector, priority class, runtime class and
-                  tolerations of the Cluster's template. By default the partitions are on the Cluster's pods.
+                  tolerations of the Cluster's template, and its node affinity if it has no containers. By
+                  default the partitions are on the Cluster's pods.
                 nullable: true
                 properties:
                   members:

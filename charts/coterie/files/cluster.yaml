@@ -891,7 +891,8 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-                  CertificatesExpiring, Warning, PodsNotInjected, Upgraded and Hibernated. With `spec.bootstrap`, also Restored.
+                  CertificatesExpiring, Warning, PodsNotInjected, ClientsNotReady, EvictionsBlocked, Upgraded and Hibernated. With
+                  `spec.bootstrap`, also Restored. PortsOpen appears while it is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -964,9 +965,7 @@ spec:
                 nullable: true
                 type: string
               machineVersion:
-                description: >-
-                  The active machine version. It is absent until a sidecar reports it, which
-                  version 0.1.0 does not.
+                description: The active machine version. It is absent until a sidecar reports it.
                 format: int64
                 nullable: true
                 type: integer

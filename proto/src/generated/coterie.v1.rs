@@ -35,8 +35,8 @@ pub struct Group {
     /// For a stale read, how long ago the replica was last known to be current.
     #[prost(uint64, tag = "11")]
     pub stale_ms: u64,
-    /// Not empty: more members follow, at this `page` of `Groups.Get`. The response to a write lists no members of a group that
-    /// exceeds one page.
+    /// Not empty: more members follow, at this `page` of `Groups.Get`. The response to a write lists no members if they do not fit
+    /// one answer.
     #[prost(string, tag = "12")]
     pub next_page: ::prost::alloc::string::String,
     /// Whether `members` add to the previous page. If not, this page replaces all previous ones.
@@ -8446,7 +8446,7 @@ pub mod tasks_client {
                 .insert(GrpcMethod::new("coterie.v1.Tasks", "SetSchedule"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+        /// The same as SetSchedule with `forbid_overlap`.
         pub async fn set_exclusive_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::SetScheduleRequest>,
@@ -8673,7 +8673,7 @@ pub mod tasks_server {
             &self,
             request: tonic::Request<super::SetScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
-        /// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+        /// The same as SetSchedule with `forbid_overlap`.
         async fn set_exclusive_schedule(
             &self,
             request: tonic::Request<super::SetScheduleRequest>,

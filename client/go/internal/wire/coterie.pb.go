@@ -429,8 +429,12 @@ type Group struct {
 	Releasing      bool                   `protobuf:"varint,9,opt,name=releasing,proto3" json:"releasing,omitempty"`                                  // Whether the leader has been asked to release.
 	Consistency    Consistency            `protobuf:"varint,10,opt,name=consistency,proto3,enum=coterie.v1.Consistency" json:"consistency,omitempty"` // The consistency with which the group was read.
 	StaleMs        uint64                 `protobuf:"varint,11,opt,name=stale_ms,json=staleMs,proto3" json:"stale_ms,omitempty"`                      // For a stale read, how long ago the replica was last known to be current.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Not empty: more members follow, at this `page` of `Groups.Get`. The response to a write lists no members if they do not fit
+	// one answer.
+	NextPage      string `protobuf:"bytes,12,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
+	Continues     bool   `protobuf:"varint,13,opt,name=continues,proto3" json:"continues,omitempty"` // Whether `members` add to the previous page. If not, this page replaces all previous ones.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
@@ -538,6 +542,20 @@ func (x *Group) GetStaleMs() uint64 {
 		return x.StaleMs
 	}
 	return 0
+}
+
+func (x *Group) GetNextPage() string {
+	if x != nil {
+		return x.NextPage
+	}
+	return ""
+}
+
+func (x *Group) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
 }
 
 // The configuration of a group.
@@ -785,8 +803,10 @@ type GetGroupRequest struct {
 	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                          // The name of the group.
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`  // The partition group. Empty: the cluster's default.
 	Consistency    Consistency            `protobuf:"varint,3,opt,name=consistency,proto3,enum=coterie.v1.Consistency" json:"consistency,omitempty"` // How fresh the read must be. Default: linearizable.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Reads about 1 MiB of the members: `first`, or the `next_page` of the previous page. Default: all members.
+	Page          string `protobuf:"bytes,4,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetGroupRequest) Reset() {
@@ -838,6 +858,13 @@ func (x *GetGroupRequest) GetConsistency() Consistency {
 		return x.Consistency
 	}
 	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *GetGroupRequest) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
 }
 
 // The request of `Groups.List`.
@@ -2123,7 +2150,9 @@ type WatchRequest struct {
 	Member uint64 `protobuf:"varint,4,opt,name=member,proto3" json:"member,omitempty"`
 	// Follows only who leads, at a cost that does not grow with the group: a snapshot lists no member but the leader, and
 	// `joined`, `left`, `updated` and `promoted` are left out.
-	Brief         bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
+	Brief bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
+	// Sends a large snapshot or resync as several events, each with a page of the members. Only the last has an `id`.
+	Paged         bool `protobuf:"varint,6,opt,name=paged,proto3" json:"paged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2189,6 +2218,13 @@ func (x *WatchRequest) GetMember() uint64 {
 func (x *WatchRequest) GetBrief() bool {
 	if x != nil {
 		return x.Brief
+	}
+	return false
+}
+
+func (x *WatchRequest) GetPaged() bool {
+	if x != nil {
+		return x.Paged
 	}
 	return false
 }
@@ -15598,7 +15634,7 @@ var File_coterie_v1_coterie_proto protoreflect.FileDescriptor
 const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\n" +
 	"\x18coterie/v1/coterie.proto\x12\n" +
-	"coterie.v1\"\x88\x03\n" +
+	"coterie.v1\"\xc3\x03\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x12\n" +
@@ -15611,7 +15647,9 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\treleasing\x18\t \x01(\bR\treleasing\x129\n" +
 	"\vconsistency\x18\n" +
 	" \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\x12\x19\n" +
-	"\bstale_ms\x18\v \x01(\x04R\astaleMs\"\x8d\x01\n" +
+	"\bstale_ms\x18\v \x01(\x04R\astaleMs\x12\x1b\n" +
+	"\tnext_page\x18\f \x01(\tR\bnextPage\x12\x1c\n" +
+	"\tcontinues\x18\r \x01(\bR\tcontinues\"\x8d\x01\n" +
 	"\vGroupConfig\x121\n" +
 	"\x12release_timeout_ms\x18\x01 \x01(\x04H\x00R\x10releaseTimeoutMs\x88\x01\x01\x12$\n" +
 	"\vmax_members\x18\x02 \x01(\rH\x01R\n" +
@@ -15639,11 +15677,12 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12/\n" +
 	"\x06config\x18\x03 \x01(\v2\x17.coterie.v1.GroupConfigR\x06config\x129\n" +
-	"\vreplication\x18\x04 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"\x8b\x01\n" +
+	"\vreplication\x18\x04 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"\x9f\x01\n" +
 	"\x0fGetGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x129\n" +
-	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\x80\x01\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\x12\x12\n" +
+	"\x04page\x18\x04 \x01(\tR\x04page\"\x80\x01\n" +
 	"\x11ListGroupsRequest\x12'\n" +
 	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -15751,13 +15790,14 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x16\n" +
 	"\x06member\x18\x03 \x01(\x04R\x06member\x12\x1c\n" +
-	"\tcandidate\x18\x04 \x01(\bR\tcandidate\"\x91\x01\n" +
+	"\tcandidate\x18\x04 \x01(\bR\tcandidate\"\xa7\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
 	"\x06member\x18\x04 \x01(\x04R\x06member\x12\x14\n" +
-	"\x05brief\x18\x05 \x01(\bR\x05brief\"\xe5\x05\n" +
+	"\x05brief\x18\x05 \x01(\bR\x05brief\x12\x14\n" +
+	"\x05paged\x18\x06 \x01(\bR\x05paged\"\xe5\x05\n" +
 	"\n" +
 	"GroupEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +

@@ -2270,7 +2270,7 @@ type TasksClient interface {
 	// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
 	// times neither repeats nor skips a due time, so every pod may set it when it starts.
 	SetSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error)
-	// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+	// The same as SetSchedule with `forbid_overlap`.
 	SetExclusiveSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error)
 	// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
 	DeleteSchedule(ctx context.Context, in *DeleteScheduleRequest, opts ...grpc.CallOption) (*DeleteScheduleResponse, error)
@@ -2594,7 +2594,7 @@ type TasksServer interface {
 	// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
 	// times neither repeats nor skips a due time, so every pod may set it when it starts.
 	SetSchedule(context.Context, *SetScheduleRequest) (*Schedule, error)
-	// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+	// The same as SetSchedule with `forbid_overlap`.
 	SetExclusiveSchedule(context.Context, *SetScheduleRequest) (*Schedule, error)
 	// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
 	DeleteSchedule(context.Context, *DeleteScheduleRequest) (*DeleteScheduleResponse, error)

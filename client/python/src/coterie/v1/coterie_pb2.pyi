@@ -87,7 +87,7 @@ MISSED_ONE: Missed
 MISSED_NONE: Missed
 
 class Group(_message.Message):
-    __slots__ = ("name", "partition_group", "term", "leader", "members", "config", "config_revision", "revision", "releasing", "consistency", "stale_ms")
+    __slots__ = ("name", "partition_group", "term", "leader", "members", "config", "config_revision", "revision", "releasing", "consistency", "stale_ms", "next_page", "continues")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -99,6 +99,8 @@ class Group(_message.Message):
     RELEASING_FIELD_NUMBER: _ClassVar[int]
     CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
     STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
     name: str
     partition_group: str
     term: int
@@ -110,7 +112,9 @@ class Group(_message.Message):
     releasing: bool
     consistency: Consistency
     stale_ms: int
-    def __init__(self, name: _Optional[str] = ..., partition_group: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., config: _Optional[_Union[GroupConfig, _Mapping]] = ..., config_revision: _Optional[int] = ..., revision: _Optional[int] = ..., releasing: _Optional[bool] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., stale_ms: _Optional[int] = ...) -> None: ...
+    next_page: str
+    continues: bool
+    def __init__(self, name: _Optional[str] = ..., partition_group: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., config: _Optional[_Union[GroupConfig, _Mapping]] = ..., config_revision: _Optional[int] = ..., revision: _Optional[int] = ..., releasing: _Optional[bool] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., stale_ms: _Optional[int] = ..., next_page: _Optional[str] = ..., continues: _Optional[bool] = ...) -> None: ...
 
 class GroupConfig(_message.Message):
     __slots__ = ("release_timeout_ms", "max_members")
@@ -164,14 +168,16 @@ class CreateGroupRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., config: _Optional[_Union[GroupConfig, _Mapping]] = ..., replication: _Optional[_Union[Replication, _Mapping]] = ...) -> None: ...
 
 class GetGroupRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "consistency")
+    __slots__ = ("group", "partition_group", "consistency", "page")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    PAGE_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     consistency: Consistency
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
+    page: str
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., page: _Optional[str] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
     __slots__ = ("partition_group", "prefix", "after", "limit")
@@ -396,18 +402,20 @@ class SetCandidateRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., candidate: _Optional[bool] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "after", "member", "brief")
+    __slots__ = ("group", "partition_group", "after", "member", "brief", "paged")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     BRIEF_FIELD_NUMBER: _ClassVar[int]
+    PAGED_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     after: str
     member: int
     brief: bool
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., after: _Optional[str] = ..., member: _Optional[int] = ..., brief: _Optional[bool] = ...) -> None: ...
+    paged: bool
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., after: _Optional[str] = ..., member: _Optional[int] = ..., brief: _Optional[bool] = ..., paged: _Optional[bool] = ...) -> None: ...
 
 class GroupEvent(_message.Message):
     __slots__ = ("id", "revision", "snapshot", "resync", "joined", "left", "term", "elected", "vacated", "releasing", "config", "updated", "deleted", "connection", "promoted", "self_state")
