@@ -40,7 +40,7 @@ impl Crew {
         let (client, port) = begin_client(limited(LIMIT_BYTES), "pod", &member.node, 60_000).await;
         until(|| client.ready().is_ok()).await;
 
-        let mut groups = GroupsClient::new(channel(port).await);
+        let mut groups = GroupsClient::new(channel(port).await).max_decoding_message_size(usize::MAX);
         let mut ids = Vec::new();
         for _ in 0..count {
             ids.push(groups.join(patient(join_request(true))).await.unwrap().into_inner().member.unwrap().id);
