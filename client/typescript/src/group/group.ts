@@ -106,11 +106,7 @@ export class Group extends Handle {
 
   /** Makes a member the next leader, ahead of older candidates. */
   async promote(member: bigint, options: ReasonOptions = {}): Promise<GroupInfo> {
-    return this.#change(
-      Groups.Promote,
-      { ...this.#member(member), ...checkOptions(options, REASON) },
-      options,
-    );
+    return this.#change(Groups.Promote, { ...this.#member(member), ...checkOptions(options, REASON) }, options);
   }
 
   /** Removes a member. A leader is first asked to release. */
@@ -306,7 +302,11 @@ export class Group extends Handle {
   }
 
   /** Writes, and reads the group if the response leaves out its members. */
-  async #change<Q extends object>(method: Method<Q, GroupInfo>, request: NoInfer<Q>, options: WriteOptions): Promise<GroupInfo> {
+  async #change<Q extends object>(
+    method: Method<Q, GroupInfo>,
+    request: NoInfer<Q>,
+    options: WriteOptions,
+  ): Promise<GroupInfo> {
     const changed = await this.connection.write(method, request, options);
     return changed.nextPage ? readGroup(this.connection, this.address, options) : changed;
   }

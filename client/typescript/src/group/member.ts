@@ -224,7 +224,8 @@ export class Member implements AsyncDisposable {
   /** Releases a term, and ignores one that has not begun. The member stays, at the end of the election order. */
   async release(term: bigint): Promise<void> {
     const isKnown = checkBigInt("term", term) <= this.#releasedTerm || term <= (this.#tenure?.term ?? 0n);
-    if (!isKnown && term > (await this.#connection.read(Groups.Get, { ...this.#address, page: FIRST_PAGE })).term) return;
+    if (!isKnown && term > (await this.#connection.read(Groups.Get, { ...this.#address, page: FIRST_PAGE })).term)
+      return;
 
     if (term > this.#releasedTerm) this.#releasedTerm = term;
     if (this.#tenure && this.#tenure.term <= term) this.#resign("it has released its term");

@@ -262,7 +262,8 @@ public final class DistributedGroup {
   }
 
   /** Makes a call that returns the group, and reads the pages of members that its response has left out. */
-  <T> CompletableFuture<T> whole(Route<Wire.Group> route, MessageLite.Builder request, Function<Wire.Group, T> convert) {
+  <T> CompletableFuture<T> whole(
+      Route<Wire.Group> route, MessageLite.Builder request, Function<Wire.Group, T> convert) {
     return caller.run(route, scope -> caller.call(scope, route, request)
         .thenCompose(first -> complete(scope, first, getRequest())), convert);
   }
