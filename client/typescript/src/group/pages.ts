@@ -1,8 +1,7 @@
 import type { ReadOptions } from "../arguments";
-import type { Group, Member } from "../generated/messages";
+import type { GetGroupRequestInput, Group, Member } from "../generated/messages";
 import { Groups } from "../generated/methods";
 import type { Connection } from "../transport/connection";
-import type { GroupAddress } from "./member";
 
 export const FIRST_PAGE = "first";
 
@@ -12,7 +11,11 @@ export function addPage(earlier: Member[], page: Group): Group {
 }
 
 /** Reads all pages of a group. */
-export async function readGroup(connection: Connection, address: GroupAddress, options: ReadOptions): Promise<Group> {
+export async function readGroup(
+  connection: Connection,
+  address: GetGroupRequestInput,
+  options: ReadOptions,
+): Promise<Group> {
   const read = (page: string): Promise<Group> =>
     connection.read(Groups.Get, { ...address, consistency: options.consistency, page }, options);
 
