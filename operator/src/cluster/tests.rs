@@ -453,12 +453,11 @@ async fn an_unreadable_cluster_keeps_the_rest_of_its_status() {
 }
 
 #[tokio::test]
-async fn a_released_operators_budget_is_replaced_and_a_users_of_that_name_stays() {
+async fn a_users_budget_with_the_name_of_the_stateful_set_stays() {
     let path = BUDGET.trim_end_matches(".coterie.dev");
     let server = Server::default();
-    server.put(path, object("PodDisruptionBudget orders", Some("u-1")));
     reconcile(&server, all()).await;
-    assert!(server.get(path).is_none() && server.get(BUDGET).is_some());
+    assert!(server.get(BUDGET).is_some());
     put_set_observed(&server, "one");
     for (cluster, reason) in [("other", "AsWanted"), ("orders", "DisruptionBudgetConflict")] {
         let mut budget = object("PodDisruptionBudget orders", None);

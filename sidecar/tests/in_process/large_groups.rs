@@ -173,10 +173,14 @@ async fn a_resync_beyond_one_answer_arrives_in_pages_and_suspends_a_watcher_with
     let mut events = crew.watch(position, false).await;
     let connection = |state: v1::SessionState| Some(Kind::Connection(v1::Connection { state: state.into() }));
     assert_eq!(events.message().await.unwrap().unwrap().kind, connection(v1::SessionState::Suspended));
-    while crew.ids.len() > THREE_PAGES {
-        crew.remove_last().await;
-    }
-    let (members, pages) = view_of(&mut events).await;
+
+    // A watcher that leaves so large a view unread would be ended.
+    let shrink = async {
+        while crew.ids.len() > THREE_PAGES {
+            crew.remove_last().await;
+        }
+    };
+    let ((members, pages), ()) = tokio::join!(view_of(&mut events), shrink);
     assert!(members.starts_with(&crew.ids) && pages == 1);
     assert_eq!(events.message().await.unwrap().unwrap().kind, connection(v1::SessionState::Live));
 }
