@@ -71,6 +71,16 @@ impl Scene {
         Ok(scene)
     }
 
+    /// Waits until the quota admits a write. It counts the state of the previous burst for up to two seconds more.
+    pub(crate) async fn wait_for_room(port: u16, name: String, load: &Load) -> Result<()> {
+        let (scene, start) = (Self::open(port, Variables::new(name, load.sizes), 0).await?, Instant::now());
+        while let Err(refusal) = scene.control.call(Call::named("put"), &scene.variables, 0).await? {
+            ensure!(start.elapsed() < PATIENCE, "the previous burst has left no room: {}", refusal.message);
+            sleep(WRITER_INTERVAL).await;
+        }
+        scene.clean_up(port).await
+    }
+
     /// Ends the helpers, and deletes the state.
     pub(crate) async fn clean_up(self, port: u16) -> Result<()> {
         let variables = self.variables.clone();

@@ -77,6 +77,8 @@ impl Trial {
     async fn play(&self, burst: &Burst, prefix: &str, generators: &mut Vec<Generator>) -> Result<()> {
         let sidecar = self.cluster.local.member(NEIGHBOUR);
         let port = sidecar.api_port;
+        Scene::wait_for_room(port, format!("{prefix}-room"), &burst.loads[0]).await?;
+
         let mut scenes = Vec::new();
         for (index, load) in burst.loads.iter().enumerate() {
             let scene = Scene::set_up(port, format!("{prefix}-{index}"), load).await?;
