@@ -42,11 +42,21 @@ type QueueSummary struct {
 
 // Groups lists groups.
 func (c *Client) Groups(ctx context.Context, options ListOptions) iter.Seq2[GroupInfo, error] {
-	return paged(groupInfo, func(after string) ([]*wire.Group, string, error) {
+	return paged(func(group GroupInfo) GroupInfo { return group }, func(after string) ([]GroupInfo, string, error) {
 		page, err := c.groups.List(ctx, &wire.ListGroupsRequest{
-			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
+			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage, Paged: true,
 		})
-		return page.GetGroups(), page.GetNextAfter(), err
+
+		var groups []GroupInfo
+		for _, item := range page.GetGroups() {
+			group, err := c.Group(item.Name).InPartitionGroup(item.PartitionGroup).complete(ctx, item, Linearizable)
+			if err == nil {
+				groups = append(groups, group)
+			} else if errorCode(err) != ErrGroupUnknown {
+				return nil, "", err
+			}
+		}
+		return groups, page.GetNextAfter(), err
 	})
 }
 

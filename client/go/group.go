@@ -121,7 +121,12 @@ func (g *Group) completing(ctx context.Context) func(*wire.Group, error) (GroupI
 		if err != nil {
 			return GroupInfo{}, err
 		}
-		return g.complete(ctx, changed, Linearizable)
+		info, err := g.complete(ctx, changed, Linearizable)
+		if err != nil {
+			message := "the change is applied, but reading its group failed: " + err.Error()
+			return info, &Error{Code: ErrUnknown, Message: message, Retry: RetryNever}
+		}
+		return info, nil
 	}
 }
 

@@ -38,6 +38,7 @@ async def test_a_group_of_several_pages_is_read_changed_and_watched_whole(here: 
     expected = [Like(id=member["id"], metadata=metadata) for member in members]
     assert (await group.get())["members"] == expected
     assert (await group.step_down())["members"] == expected
+    assert await here.groups(name) == [Like(name=name, members=expected)]
 
     watch = group.watch()
     assert await watch.next() == Like(kind="snapshot", group=Like(members=expected))

@@ -92,13 +92,23 @@ pub struct LookAlikeNames {
 impl Client {
     /// Lists groups.
     pub async fn list_groups(&self, options: &ListOptions) -> Result<Vec<GroupInfo>, Error> {
-        all_pages(|after| async move {
+        let listed: Vec<v1::Group> = all_pages(|after| async move {
             let ListOptions { partition_group, prefix } = options.clone();
-            let message = v1::ListGroupsRequest { partition_group, prefix, after, limit: PAGE_SIZE };
+            let message = v1::ListGroupsRequest { partition_group, prefix, after, limit: PAGE_SIZE, paged: true };
             let page = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
             Ok((page.groups, page.next_after))
         })
-        .await
+        .await?;
+
+        let mut groups = Vec::new();
+        for item in listed {
+            let group = self.group(&item.name).in_partition_group(&item.partition_group);
+            match group.complete(item, Consistency::Linearizable).await {
+                Err(error) if error.code() == "group_unknown" => {}
+                read => groups.push(read?),
+            }
+        }
+        Ok(groups)
     }
 
     /// Lists maps.

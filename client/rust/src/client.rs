@@ -3,6 +3,7 @@
 
 use coterie_proto::v1;
 
+use crate::catalog::ListOptions;
 use crate::connection::Client;
 use crate::error::Error;
 use crate::group::Group;
@@ -47,9 +48,7 @@ impl Client {
 
     /// Lists the groups of one partition group, sorted by name.
     pub async fn groups_in(&self, partition_group: &str) -> Result<Vec<GroupInfo>, Error> {
-        let message = v1::ListGroupsRequest { partition_group: partition_group.to_owned(), ..Default::default() };
-        let response = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
-        Ok(response.groups.into_iter().map(Into::into).collect())
+        self.list_groups(&ListOptions { partition_group: partition_group.to_owned(), prefix: String::new() }).await
     }
 
     /// Returns the state of the cluster as this sidecar sees it. Fails at once if the sidecar is unreachable.

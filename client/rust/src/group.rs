@@ -87,8 +87,7 @@ impl Group {
         let (group, partition_group) = self.address();
         let (config, replication) = (config.map(Into::into), Some(replication.into()));
         let message = v1::CreateGroupRequest { group, partition_group, config, replication };
-        let changed = self.write(|mut api, request| async move { api.create(request).await }, message).await?;
-        self.complete(changed, Consistency::Linearizable).await
+        self.change(|mut api, request| async move { api.create(request).await }, message).await
     }
 
     /// Reads the group's members, leader and term.
@@ -96,8 +95,20 @@ impl Group {
         self.complete(v1::Group { next_page: "first".to_owned(), ..Default::default() }, consistency).await
     }
 
+    /// Makes a write that returns the group.
+    async fn change<Q: Clone, F: Call<v1::Group>>(
+        &self,
+        call: impl Fn(GroupsApi, tonic::Request<Q>) -> F,
+        message: Q,
+    ) -> Result<GroupInfo, Error> {
+        let read = self.complete(self.write(call, message).await?, Consistency::Linearizable).await;
+        read.map_err(|error| {
+            Error::rejected("unknown", format!("the change is applied, but reading its group failed: {error}"))
+        })
+    }
+
     /// Reads the pages of members that a response has left out.
-    async fn complete(&self, mut so_far: v1::Group, consistency: Consistency) -> Result<GroupInfo, Error> {
+    pub(crate) async fn complete(&self, mut so_far: v1::Group, consistency: Consistency) -> Result<GroupInfo, Error> {
         let consistency = v1::Consistency::from(consistency).into();
         while !so_far.next_page.is_empty() {
             let (group, partition_group) = self.address();
@@ -142,8 +153,7 @@ impl Group {
             if_config_revision: wire_condition("if_config_revision", if_config_revision)?,
             if_term: wire_term(if_term)?,
         };
-        let changed = self.write(|mut api, request| async move { api.configure(request).await }, message).await?;
-        self.complete(changed, Consistency::Linearizable).await
+        self.change(|mut api, request| async move { api.configure(request).await }, message).await
     }
 
     /// Deletes the group and ends all its memberships. If the group is created again, its terms continue to increase.
@@ -163,8 +173,7 @@ impl Group {
         let (group, partition_group) = self.address();
         let (if_term, reason) = (wire_term(if_term)?, reason.to_owned());
         let message = v1::StepDownRequest { group, partition_group, if_term, reason };
-        let changed = self.write(|mut api, request| async move { api.step_down(request).await }, message).await?;
-        self.complete(changed, Consistency::Linearizable).await
+        self.change(|mut api, request| async move { api.step_down(request).await }, message).await
     }
 
     /// Makes this member the next leader, ahead of candidates that have waited longer. Has no effect if it already
@@ -172,16 +181,14 @@ impl Group {
     pub async fn promote(&self, member: MemberId, reason: &str) -> Result<GroupInfo, Error> {
         let (group, partition_group) = self.address();
         let message = v1::PromoteRequest { group, partition_group, member: member.0, reason: reason.to_owned() };
-        let changed = self.write(|mut api, request| async move { api.promote(request).await }, message).await?;
-        self.complete(changed, Consistency::Linearizable).await
+        self.change(|mut api, request| async move { api.promote(request).await }, message).await
     }
 
     /// Removes a member. A leader is first asked to release, as with [`Group::step_down`], and is removed once it has.
     pub async fn evict(&self, member: MemberId, reason: &str) -> Result<GroupInfo, Error> {
         let (group, partition_group) = self.address();
         let message = v1::EvictRequest { group, partition_group, member: member.0, reason: reason.to_owned() };
-        let changed = self.write(|mut api, request| async move { api.evict(request).await }, message).await?;
-        self.complete(changed, Consistency::Linearizable).await
+        self.change(|mut api, request| async move { api.evict(request).await }, message).await
     }
 
     /// Sets whether a member can be elected. A leader that stops being a candidate is asked to release.

@@ -1,8 +1,9 @@
 import { CALL, type CallOptions, checkNumber, checkOptions, invalid } from "./arguments";
 import { CoterieError } from "./errors";
 import type * as wire from "./generated/messages";
-import { ClusterInfo, Groups, Locks, Maps, Tasks } from "./generated/methods";
+import { ClusterInfo, Locks, Maps, Tasks } from "./generated/methods";
 import { Group } from "./group/group";
+import { listGroups } from "./group/pages";
 import type { HandleOptions } from "./handle";
 import { Lock, ReadWriteLock, Semaphore } from "./lock/lock";
 import { DistributedMap } from "./map/map";
@@ -88,10 +89,7 @@ export class Client implements AsyncDisposable {
 
   /** Yields the groups, ordered by partition group and name. */
   groups(options: ListOptions = {}): AsyncIterableIterator<wire.Group> {
-    return this.#connection.list(Groups.List, checkOptions(options, LIST), options, (page) => [
-      page.groups,
-      page.nextAfter,
-    ]);
+    return listGroups(this.#connection, checkOptions(options, LIST), options);
   }
 
   /** Yields the maps, like {@link groups}. */

@@ -134,9 +134,12 @@ pub struct ListGroupsRequest {
     /// The `next_after` of the previous page. Empty: the first page.
     #[prost(string, tag = "3")]
     pub after: ::prost::alloc::string::String,
-    /// The page size, 1 to 1,000. Default: all groups in one page.
+    /// The page size, 1 to 1,000. Default: all groups in one page, or 100 with `paged`.
     #[prost(uint32, tag = "4")]
     pub limit: u32,
+    /// Whether a group above 1 MiB is listed without its members' metadata, and with a `next_page`. Default: no.
+    #[prost(bool, tag = "5")]
+    pub paged: bool,
 }
 /// A page of groups.
 #[derive(Clone, PartialEq, ::prost::Message)]

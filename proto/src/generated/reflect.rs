@@ -97,17 +97,19 @@ impl Reflect for v1::GetGroupRequest {
         }
 impl Reflect for v1::ListGroupsRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["partition_group", "prefix", "after", "limit"], alphabetical: &[2, 3, 0, 1] }
+                &Descriptor { fields: &["partition_group", "prefix", "after", "limit", "paged"], alphabetical: &[2, 3, 4, 0, 1] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#partition_group)),
 1 => Some(ToValue::to_value(&self.r#prefix)),
 2 => Some(ToValue::to_value(&self.r#after)),
 3 => Some(ToValue::to_value(&self.r#limit)),
+4 => Some(ToValue::to_value(&self.r#paged)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#partition_group),
 1 => ToSlot::to_slot(&mut self.r#prefix),
 2 => ToSlot::to_slot(&mut self.r#after),
 3 => ToSlot::to_slot(&mut self.r#limit),
+4 => ToSlot::to_slot(&mut self.r#paged),
  _ => no_slot("ListGroupsRequest", index) } }
             
         }

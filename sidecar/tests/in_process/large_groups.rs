@@ -154,6 +154,21 @@ async fn beyond_one_answer_a_write_points_to_the_pages_and_a_join_for_all_member
 }
 
 #[tokio::test]
+async fn a_paged_listing_has_a_group_beyond_one_answer_without_its_metadata_and_a_small_one_whole() {
+    let mut crew = Crew::of(BEYOND_ONE_ANSWER).await;
+    crew.groups.join(patient(v1::JoinRequest { group: "small".into(), ..join_request(true) })).await.unwrap();
+    let list = |paged| patient(v1::ListGroupsRequest { paged, ..Default::default() });
+
+    let listed = crew.groups.list(list(true)).await.unwrap().into_inner().groups;
+    let [large, small] = listed.as_slice() else { panic!("{} groups are listed", listed.len()) };
+    assert_eq!((ids(large), large.next_page.as_str()), (crew.ids.clone(), "first"));
+    assert!(large.members.iter().all(|member| member.metadata.is_empty()));
+    assert_eq!((&small.members[0].metadata, small.next_page.as_str()), (&join_request(true).metadata, ""));
+
+    assert!(crew.groups.list(list(false)).await.unwrap_err().message().contains("read in pages"));
+}
+
+#[tokio::test]
 async fn a_snapshot_beyond_one_answer_arrives_in_pages_and_then_each_change() {
     let mut crew = Crew::of(BEYOND_ONE_ANSWER).await;
     let (expected, mut events) = (crew.ids.clone(), crew.watch(String::new(), true).await);

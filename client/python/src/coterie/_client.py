@@ -11,7 +11,9 @@ from weakref import WeakSet
 from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._connection import Connection
 from coterie._entries import PAGE
+from coterie._error import Error
 from coterie._group import Group
+from coterie._group_pages import complete
 from coterie._lock import Lock, lock_from_wire
 from coterie._map import Map
 from coterie._queue import queue_from_wire
@@ -105,9 +107,16 @@ class Client:
 
         The list is sorted by partition group and name. It is read page by page, so it may reflect concurrent changes.
         """
-        message = v1.ListGroupsRequest(partition_group=partition_group, prefix=prefix)
-        pages = self._pages("Groups/List", message, v1.ListGroupsResponse)
-        return tuple([group_from_wire(group) async for page in pages for group in page.groups])
+        message = v1.ListGroupsRequest(partition_group=partition_group, prefix=prefix, paged=True)
+        groups = []
+        async for page in self._pages("Groups/List", message, v1.ListGroupsResponse):
+            for item in page.groups:
+                try:
+                    groups.append(group_from_wire(await complete(self._connection, item)))
+                except Error as error:
+                    if error.code != "group_unknown":
+                        raise
+        return tuple(groups)
 
     async def maps(self, partition_group: str = "", *, prefix: str = "") -> tuple[MapSummary, ...]:
         """Lists maps, like `groups`."""

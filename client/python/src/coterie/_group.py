@@ -76,7 +76,10 @@ class Group(Handle):
 
     async def _change(self, method: str, message: ProtobufMessage) -> GroupInfo:
         changed = await self.connection.write(method, message, v1.Group, self.request)
-        return group_from_wire(await complete(self.connection, changed))
+        try:
+            return group_from_wire(await complete(self.connection, changed))
+        except Error as error:
+            raise Error("unknown", f"the change is applied, but reading its group failed: {error}") from error
 
     async def members(self) -> tuple[MemberInfo, ...]:
         """Reads the members, in join order."""

@@ -308,7 +308,11 @@ export class Group extends Handle {
     options: WriteOptions,
   ): Promise<GroupInfo> {
     const changed = await this.connection.write(method, request, options);
-    return changed.nextPage ? readGroup(this.connection, this.address, options) : changed;
+    if (!changed.nextPage) return changed;
+    return readGroup(this.connection, this.address, options).catch((error: unknown) => {
+      if (!(error instanceof CoterieError)) throw error;
+      throw new CoterieError("unknown", `the change is applied, but reading its group failed: ${error.message}`);
+    });
   }
 
   #member(member: bigint): GroupAddress & { member: bigint } {

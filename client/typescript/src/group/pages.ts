@@ -1,5 +1,6 @@
-import type { ReadOptions } from "../arguments";
-import type { GetGroupRequestInput, Group, Member } from "../generated/messages";
+import type { CallOptions, ReadOptions } from "../arguments";
+import { hasCode } from "../errors";
+import type { GetGroupRequestInput, Group, ListGroupsRequestInput, Member } from "../generated/messages";
 import { Groups } from "../generated/methods";
 import type { Connection } from "../transport/connection";
 
@@ -22,4 +23,24 @@ export async function readGroup(
   let soFar = await read(FIRST_PAGE);
   while (soFar.nextPage) soFar = addPage(soFar.members, await read(soFar.nextPage));
   return soFar;
+}
+
+/** Yields the groups of a listing, each with all its pages. */
+export async function* listGroups(
+  connection: Connection,
+  filter: ListGroupsRequestInput,
+  options: CallOptions,
+): AsyncGenerator<Group, void> {
+  const listed = connection.list(Groups.List, { ...filter, paged: true }, options, (page) => [
+    page.groups,
+    page.nextAfter,
+  ]);
+  for await (const item of listed) {
+    try {
+      const address = { group: item.name, partitionGroup: item.partitionGroup };
+      yield item.nextPage ? await readGroup(connection, address, options) : item;
+    } catch (error) {
+      if (!hasCode(error, "group_unknown")) throw error;
+    }
+  }
 }

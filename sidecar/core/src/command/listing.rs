@@ -37,6 +37,8 @@ pub enum ListKind {
     Queues(Option<GroupName>),
     /// The maps of a partition group that the registry records, including those never written to.
     RecordedMaps(PartitionGroupName),
+    /// Groups, of which those above one page are a [`ListItem::LargeGroup`].
+    PagedGroups,
 }
 
 /// One item of a listing.
@@ -50,6 +52,8 @@ pub enum ListItem {
     Lock(LockView),
     /// A queue, and the revision of its partition.
     Queue(QueueId, QueueStatus, Revision),
+    /// A group without its members' metadata.
+    LargeGroup(GroupView),
 }
 
 /// Items in the order of their keys.
@@ -72,7 +76,7 @@ impl ListItem {
     /// Returns the sort key: the group of a queue (else empty), and the name.
     pub fn key(&self) -> (&str, &str) {
         match self {
-            Self::Group(group) => ("", group.name.as_str()),
+            Self::Group(group) | Self::LargeGroup(group) => ("", group.name.as_str()),
             Self::Map(name, _) => ("", name.as_str()),
             Self::Lock(lock) => ("", lock.name.as_str()),
             Self::Queue(id, ..) => (id.group.as_str(), id.queue.as_str()),
@@ -82,7 +86,7 @@ impl ListItem {
     /// Returns an estimate of the encoded size.
     pub fn bytes(&self) -> usize {
         let variable = match self {
-            Self::Group(group) => {
+            Self::Group(group) | Self::LargeGroup(group) => {
                 let texts = group.members.iter().flat_map(|member| &*member.metadata);
                 let metadata: usize = texts.map(|(key, value)| key.len() + value.len()).sum();
                 metadata + group.members.len() * (OVERHEAD_BYTES + NAME_BYTES_MAX)

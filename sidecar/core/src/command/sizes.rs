@@ -76,7 +76,7 @@ impl QueryResult {
             Self::Shards(view) => view.memory_bytes(),
             Self::List(page) => {
                 let bytes = |item: &ListItem| match item {
-                    ListItem::Group(view) => size_of::<ListItem>() + view.memory_bytes(),
+                    ListItem::Group(view) | ListItem::LargeGroup(view) => size_of::<ListItem>() + view.memory_bytes(),
                     ListItem::Map(..) | ListItem::Lock(_) | ListItem::Queue(..) => item.bytes(),
                 };
                 page.items.iter().map(bytes).sum()

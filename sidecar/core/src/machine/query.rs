@@ -145,6 +145,10 @@ impl Machine {
                 let groups = self.groups.iter_from(&GroupName::from(start));
                 page_by_name(query, groups.map(|(_, group)| ListItem::Group(group.view(self.revision))))
             }
+            ListKind::PagedGroups => {
+                let groups = self.groups.iter_from(&GroupName::from(start));
+                page_by_name(query, groups.map(|(_, group)| group.paged_item(self.version, self.revision)))
+            }
             ListKind::Maps => {
                 let maps = self.maps.all().iter_from(&MapName::from(start));
                 page_by_name(query, maps.map(|(name, map)| ListItem::Map(name.clone(), map.entries().len() as u64)))

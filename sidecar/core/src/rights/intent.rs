@@ -77,7 +77,9 @@ impl<'a> Intent<'a> {
             Query::Primitive(address) => Self::in_group(Action::Read, &address.partition_group),
             Query::List(list) => match &list.kind {
                 ListKind::RecordedMaps(group) => Self::in_group(Action::Read, group),
-                ListKind::Groups | ListKind::Maps | ListKind::Locks | ListKind::Queues(_) => Action::Read.into(),
+                ListKind::Groups | ListKind::PagedGroups | ListKind::Maps | ListKind::Locks | ListKind::Queues(_) => {
+                    Action::Read.into()
+                }
             },
             Query::Group(_)
             | Query::Groups
@@ -277,7 +279,7 @@ pub fn query_target(query: &Query) -> String {
         Query::Members(query) => format!("group/{}", query.group),
         Query::Groups => "group/*".to_owned(),
         Query::List(list) => match list.kind {
-            ListKind::Groups => "group/*".to_owned(),
+            ListKind::Groups | ListKind::PagedGroups => "group/*".to_owned(),
             ListKind::Maps | ListKind::RecordedMaps(_) => "map/*".to_owned(),
             ListKind::Locks => "lock/*".to_owned(),
             ListKind::Queues(_) => "queue/*".to_owned(),

@@ -118,7 +118,7 @@ impl Router {
         }
     }
 
-    fn has_group_pages(&self) -> bool {
+    pub(super) fn has_group_pages(&self) -> bool {
         self.machine_version() >= version::GROUP_PAGES
     }
 

@@ -57,9 +57,13 @@ impl Router {
     pub(crate) async fn list_partition(
         &self,
         partition: &PartitionId,
-        query: ListQuery,
+        mut query: ListQuery,
         deadline: Deadline,
     ) -> Result<ListPage, Rejection> {
+        if query.kind == ListKind::PagedGroups && !self.has_group_pages() {
+            query.kind = ListKind::Groups;
+        }
+
         let reads_all = query.kind == ListKind::Groups && query.limit == ALL_GROUPS;
         let sent = if reads_all { Query::Groups } else { Query::List(Box::new(query.clone())) };
         match self.read(partition, sent, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {

@@ -63,7 +63,7 @@ impl Router {
         deadline: Deadline,
     ) -> Result<(), Rejection> {
         let partitions = u32::try_from(group.partitions.len()).unwrap_or(u32::MAX);
-        for (kind, label) in [(ListKind::Groups, "group"), (ListKind::Maps, "map")] {
+        for (kind, label) in [(ListKind::PagedGroups, "group"), (ListKind::Maps, "map")] {
             let query = ListQuery { kind, prefix: String::new(), after: Default::default(), limit: 1 };
             if let Some(item) = self.list(&group.name, partitions, &query, deadline).await?.items.first() {
                 let (group, (_, name)) = (&group.name, item.key());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Group, Member, unknown};
 use crate::code::Rejection;
-use crate::command::listing::page;
+use crate::command::listing::{ListItem, page};
 use crate::command::{GroupPart, GroupView, MembersPage, MembersQuery, Reply};
 use crate::ids::{MemberId, Revision};
 use crate::limits::PAGE_BYTES_MAX;
@@ -32,6 +32,14 @@ impl Group {
         };
         view.narrow_to(part);
         view
+    }
+
+    /// Returns the item of a listing whose reader knows pages.
+    pub(in crate::machine) fn paged_item(&self, version: u32, revision: Revision) -> ListItem {
+        match self.exceeds_page(version) {
+            true => ListItem::LargeGroup(self.part_view(GroupPart::Outline, revision)),
+            false => ListItem::Group(self.view(revision)),
+        }
     }
 
     /// Returns the reply to a member's join. A brief one lists no other member, and neither does that of a large group.

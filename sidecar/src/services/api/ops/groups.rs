@@ -14,7 +14,6 @@ use crate::applications::presence::SelfState;
 use crate::applications::presence::state::position_of;
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
-use crate::base::retry::is_transient;
 use crate::routing::location::PrimitiveLocation;
 use crate::routing::router::group_reads::{GroupRead, MemberSelection, PageCursor};
 use crate::routing::watch::WatchUpdate;
@@ -24,7 +23,7 @@ use crate::services::api::feed::{self, EventOrder, GroupFeed, ViewKind};
 use crate::services::api::watch_permit::WatchPermit;
 
 /// The `page` that starts to read a group in pages.
-const FIRST_PAGE: &str = "first";
+pub(super) const FIRST_PAGE: &str = "first";
 
 impl Ops {
     /// Creates a group.
@@ -309,7 +308,7 @@ impl Ops {
         Ok(response)
     }
 
-    /// Reads a group linearizably, and downloads its members only if the watched replica lags.
+    /// Reads a group's leader linearizably. A replica that is current answers, and the partition's leader otherwise.
     async fn read_election(&self, location: &PrimitiveLocation, deadline: Deadline) -> Result<GroupRead> {
         let router = &self.backend().router;
         let committed = router.read(&location.partition, Query::Revision, ReadKind::Linearizable, deadline).await?;
@@ -319,7 +318,7 @@ impl Ops {
         }
     }
 
-    /// Returns a replica's view of a group's election. Unlike a query, a watch can leave out the members.
+    /// Returns the watched replica's view of a group's election.
     async fn replica_election(&self, location: &PrimitiveLocation, deadline: Deadline) -> Option<GroupView> {
         let router = &self.backend().router;
         let mut watch = router.lazy_watch(&location.partition, &location.primitive, WatchScope::Election, None);
@@ -384,14 +383,14 @@ impl Ops {
         // Callers expect all members, and need not know pages.
         match Box::pin(self.read(location, MemberSelection::All, ReadKind::Linearizable, caller.deadline)).await {
             Ok(read) => Ok(convert::group_page(&read, location.partition.group.as_str(), ReadKind::Linearizable)),
-            Err(rejection) if is_transient(rejection.code) => {
+            Err(rejection) if rejection.code == ErrorCode::TooLarge => Ok(changed),
+            Err(rejection) => {
                 let message = format!(
                     "the change is applied, but its group could not be read; retry with the same request ID. The cause is \
                      {rejection}"
                 );
                 Err(Rejection::new(ErrorCode::Unknown, message))
             }
-            Err(_) => Ok(changed),
         }
     }
 

@@ -6,6 +6,7 @@ use coterie_core::command::listing::{self, ListItem, ListKind, ListQuery};
 use coterie_core::{ErrorCode, GroupName, PartitionGroupName, Rejection, validate};
 use coterie_proto::v1;
 
+use super::groups::FIRST_PAGE;
 use super::{OperationClass, Ops, Result, page_limit, unexpected_reply};
 use crate::base::rejections::invalid;
 use crate::routing::router::listing::ALL_GROUPS;
@@ -22,13 +23,18 @@ struct ListRequest {
 }
 
 impl Ops {
-    /// Lists groups; without a limit, all of them.
+    /// Lists groups. Without a limit and without pages, it lists all of them.
     pub async fn list(&self, call: ParsedMetadata, request: v1::ListGroupsRequest) -> Result<v1::ListGroupsResponse> {
-        let v1::ListGroupsRequest { partition_group, prefix, after, limit } = request;
-        let request = ListRequest { kind: ListKind::Groups, partition_group, prefix, after, limit };
-        let page = self.list_page("list", call, request, |partition_group, item| match item {
-            ListItem::Group(view) => Some(convert::group(&view, &partition_group, Freshness::Linearizable)),
-            _ => None,
+        let v1::ListGroupsRequest { partition_group, prefix, after, limit, paged } = request;
+        let kind = if paged { ListKind::PagedGroups } else { ListKind::Groups };
+        let request = ListRequest { kind, partition_group, prefix, after, limit };
+        let page = self.list_page("list", call, request, |partition_group, item| {
+            let group = |view| convert::group(&view, &partition_group, Freshness::Linearizable);
+            match item {
+                ListItem::Group(view) => Some(group(view)),
+                ListItem::LargeGroup(view) => Some(v1::Group { next_page: FIRST_PAGE.to_owned(), ..group(view) }),
+                _ => None,
+            }
         });
         let (groups, next_after) = page.await?;
         Ok(v1::ListGroupsResponse { groups, more: !next_after.is_empty(), next_after })

@@ -1,6 +1,7 @@
 package dev.coterie;
 
 import dev.coterie.internal.Wire;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
@@ -27,10 +28,25 @@ public final class Catalog {
   /** Lists the groups whose names have a prefix, which may be empty. */
   public CompletableFuture<List<GroupInfo>> groups(String prefix) {
     var request = Wire.ListGroupsRequest.newBuilder().setPartitionGroup(partitionGroup)
-        .setPrefix(Arguments.text("prefix", prefix)).setLimit(GROUPS_IN_PAGE);
-    return caller.list(Route.LIST_GROUPS, request,
-        page -> page.getMore() ? request.setAfter(page.getNextAfter()) : null,
-        Wire.ListGroupsResponse::getGroupsList, GroupInfo::of);
+        .setPrefix(Arguments.text("prefix", prefix)).setLimit(GROUPS_IN_PAGE).setPaged(true);
+    List<Wire.Group> groups = new ArrayList<>();
+    return caller.run(Route.LIST_GROUPS, scope -> addGroups(scope, request, groups),
+        ignored -> groups.stream().map(GroupInfo::of).toList());
+  }
+
+  private CompletableFuture<Void> addGroups(
+      Scope scope, Wire.ListGroupsRequest.Builder request, List<Wire.Group> groups) {
+    return caller.call(scope, Route.LIST_GROUPS, request).thenCompose(page -> {
+      CompletableFuture<Void> added = Futures.done();
+      for (Wire.Group item : page.getGroupsList()) {
+        added = added.thenCompose(ignored -> Futures.emptyOn("group_unknown",
+                GroupPages.complete(caller, scope, item, Wire.Consistency.CONSISTENCY_LINEARIZABLE)))
+            .thenAccept(group -> group.ifPresent(groups::add));
+      }
+      return page.getMore()
+          ? added.thenCompose(ignored -> addGroups(scope, request.setAfter(page.getNextAfter()), groups))
+          : added;
+    });
   }
 
   /** Lists the maps whose names have a prefix. */

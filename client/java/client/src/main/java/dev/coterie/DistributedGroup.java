@@ -10,7 +10,6 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
-import java.util.function.Function;
 
 /** A set of members with at most one leader, with task queues and messages. The handle holds no membership. */
 public final class DistributedGroup {
@@ -207,7 +206,7 @@ public final class DistributedGroup {
 
   /** Creates the group if it does not exist. */
   public CompletableFuture<GroupInfo> create() {
-    return whole(Route.CREATE_GROUP, createRequest(), GroupInfo::of);
+    return change(Route.CREATE_GROUP, createRequest());
   }
 
   /** Creates the group, and fails with {@code exists_differently} if it exists with another configuration. */
@@ -219,14 +218,14 @@ public final class DistributedGroup {
   public CompletableFuture<GroupInfo> create(GroupConfig config, Replication replication) {
     var request = createRequest().setConfig(Arguments.required("config", config).wire())
         .setReplication(Arguments.required("replication", replication).wire);
-    return whole(Route.CREATE_GROUP, request, GroupInfo::of);
+    return change(Route.CREATE_GROUP, request);
   }
 
   /** Replaces the group's configuration. */
   public CompletableFuture<GroupInfo> configure(GroupConfig config) {
     var request = Wire.ConfigureGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
         .setConfig(Arguments.required("config", config).wire());
-    return whole(Route.CONFIGURE_GROUP, request, GroupInfo::of);
+    return change(Route.CONFIGURE_GROUP, request);
   }
 
   /** Reads the members, the leader and the term. The read is linearizable. */
@@ -244,7 +243,7 @@ public final class DistributedGroup {
   public CompletableFuture<GroupInfo> evict(long member, String reason) {
     var request = Wire.EvictRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
         .setMember(Arguments.atLeast("member", member, 1)).setReason(Arguments.required("reason", reason));
-    return whole(Route.EVICT, request, GroupInfo::of);
+    return change(Route.EVICT, request);
   }
 
   /** Deletes the group with its members and queues. If it is created again, its terms continue to rise. */
@@ -261,31 +260,19 @@ public final class DistributedGroup {
     return Wire.GetGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup).setPage("first");
   }
 
-  /** Makes a call that returns the group, and reads the pages of members that its response has left out. */
-  <T> CompletableFuture<T> whole(
-      Route<Wire.Group> route, MessageLite.Builder request, Function<Wire.Group, T> convert) {
-    return caller.run(route, scope -> caller.call(scope, route, request)
-        .thenCompose(first -> complete(scope, first, getRequest())), convert);
+  /** Makes a write that returns the group, and reads the pages of members that its response has left out. */
+  CompletableFuture<GroupInfo> change(Route<Wire.Group> route, MessageLite.Builder request) {
+    return caller.run(route, scope -> caller.call(scope, route, request).thenCompose(changed ->
+        GroupPages.complete(caller, scope, changed, Wire.Consistency.CONSISTENCY_LINEARIZABLE).exceptionally(error -> {
+          String cause = Errors.unwrap(error).getMessage();
+          throw Errors.permanent("unknown", "the change is applied, but reading its group failed: " + cause);
+        })), GroupInfo::of);
   }
 
   /** Reads all pages of the group. */
   CompletableFuture<Wire.Group> read(Scope scope, Wire.GetGroupRequest.Builder request) {
-    return caller.call(scope, Route.GET_GROUP, request).thenCompose(first -> complete(scope, first, request));
-  }
-
-  private CompletableFuture<Wire.Group> complete(Scope scope, Wire.Group soFar, Wire.GetGroupRequest.Builder request) {
-    if (soFar.getNextPage().isEmpty()) {
-      return CompletableFuture.completedFuture(soFar);
-    }
-    return caller.call(scope, Route.GET_GROUP, request.setPage(soFar.getNextPage()))
-        .thenCompose(page -> complete(scope, addPage(soFar, page), request));
-  }
-
-  /** Returns a page of a group with the members of the pages that it continues. */
-  static Wire.Group addPage(Wire.Group soFar, Wire.Group page) {
-    return page.getContinues()
-        ? soFar.toBuilder().addAllMembers(page.getMembersList()).setNextPage(page.getNextPage()).build()
-        : page;
+    return caller.call(scope, Route.GET_GROUP, request)
+        .thenCompose(first -> GroupPages.complete(caller, scope, first, request.getConsistency()));
   }
 
   Wire.Fence.Builder fence(long token) {

@@ -74,9 +74,10 @@ public final class Election {
 
   /** Reads the IDs of the group's suspended members, each with the reason. */
   public CompletableFuture<Map<Long, String>> suspensions() {
-    return group.whole(Route.GET_GROUP, group.getRequest(), found -> found.getMembersList().stream()
-        .filter(member -> !member.getSuspension().isEmpty())
-        .collect(Collectors.toUnmodifiableMap(Wire.Member::getId, Wire.Member::getSuspension)));
+    return group.caller.run(Route.GET_GROUP, scope -> group.read(scope, group.getRequest()),
+        found -> found.getMembersList().stream()
+            .filter(member -> !member.getSuspension().isEmpty())
+            .collect(Collectors.toUnmodifiableMap(Wire.Member::getId, Wire.Member::getSuspension)));
   }
 
   /** Returns the fence of a term for {@link DistributedMap#fenced}. */
@@ -116,21 +117,21 @@ public final class Election {
   public CompletableFuture<GroupInfo> stepDown(String reason) {
     var request = Wire.StepDownRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setReason(Arguments.required("reason", reason));
-    return group.whole(Route.STEP_DOWN, request, GroupInfo::of);
+    return group.change(Route.STEP_DOWN, request);
   }
 
   /** Asks the leader of a term to release, and fails with {@code stale_term} if that is not the current term. */
   public CompletableFuture<GroupInfo> stepDown(long term, String reason) {
     var request = Wire.StepDownRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setIfTerm(Arguments.atLeast("term", term, 1)).setReason(Arguments.required("reason", reason));
-    return group.whole(Route.STEP_DOWN, request, GroupInfo::of);
+    return group.change(Route.STEP_DOWN, request);
   }
 
   /** Makes a member the next leader, ahead of older candidates. */
   public CompletableFuture<GroupInfo> promote(long member, String reason) {
     var request = Wire.PromoteRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setMember(Arguments.atLeast("member", member, 1)).setReason(Arguments.required("reason", reason));
-    return group.whole(Route.PROMOTE, request, GroupInfo::of);
+    return group.change(Route.PROMOTE, request);
   }
 
   /** Sets whether a member may be elected. A leader that stops being a candidate is asked to release. */

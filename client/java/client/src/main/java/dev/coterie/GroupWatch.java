@@ -40,7 +40,7 @@ final class GroupWatch extends Watch<Wire.GroupEvent> {
     GroupEvent.Change change = decode(event);
     if (event.hasSnapshot() || event.hasResync()) {
       Wire.Group page = event.hasResync() ? event.getResync() : event.getSnapshot();
-      unfinishedView = DistributedGroup.addPage(unfinishedView, page);
+      unfinishedView = GroupPages.add(unfinishedView, page);
       if (!unfinishedView.getNextPage().isEmpty()) {
         return;
       }
