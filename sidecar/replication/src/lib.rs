@@ -31,6 +31,7 @@
 //! docs/design/replication.md gives the reasons.
 
 mod capacity;
+mod closing;
 mod codec;
 mod configuration_manager;
 mod elections;

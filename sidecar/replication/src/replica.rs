@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 
 pub(crate) use self::snapshot_schedule::{LogGrowth, SnapshotSource};
 use crate::capacity::FootprintMeter;
+use crate::closing::unless_closed;
 use crate::event_hub::EventHub;
 use crate::freshness::Freshness;
 use crate::types::{LogId, Proposal, Stamp, StoredMembership, log_id};
@@ -325,10 +326,8 @@ impl Replica {
                 if capacity.needs_compaction() {
                     replica.snapshot_due.notify_one();
                 }
-                tokio::select! {
-                    biased;
-                    _ = closed.changed() => break,
-                    _ = refreshed.changed() => {}
+                if unless_closed(&mut closed, refreshed.changed()).await.is_none() {
+                    break;
                 }
             }
             capacity.count_views(pinned_bytes, 0);

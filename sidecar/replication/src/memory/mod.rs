@@ -24,6 +24,7 @@ use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Run};
 use coterie_env::Env;
 use tokio::sync::{Notify, watch};
 
+use crate::closing::unless_closed;
 use crate::codec::{self, Kind};
 use crate::configuration_manager::ConfigurationManager;
 use crate::error::{ProposeError, unknown};
@@ -205,12 +206,7 @@ impl MemoryEngine {
     async fn run_ticks(self: Arc<Self>, mut ticker: Ticker, mut closed: watch::Receiver<bool>) {
         // While this primary is alone: its last entry at each tick that the management group has not confirmed yet.
         let mut unconfirmed = VecDeque::<(u64, LogPosition)>::new();
-        loop {
-            tokio::select! {
-                biased;
-                _ = closed.wait_for(|closed| *closed) => break,
-                () = ticker.tick() => {}
-            }
+        while unless_closed(&mut closed, ticker.tick()).await.is_some() {
             let now_ms = self.now_ms();
             let delay = with_round_trips(Duration::ZERO, self.deps.transport.round_trip());
             {
@@ -242,18 +238,10 @@ impl MemoryEngine {
 
     /// Sends the configuration changes that the protocol requests to the management group.
     async fn request_changes(self: Arc<Self>, mut closed: watch::Receiver<bool>) {
-        loop {
-            tokio::select! {
-                biased;
-                _ = closed.wait_for(|closed| *closed) => return,
-                () = self.change_requested.notified() => {}
-            }
+        while unless_closed(&mut closed, self.change_requested.notified()).await.is_some() {
             let Some(request) = self.state().protocol.change_request(self.now_ms()) else { continue };
-            let response = tokio::select! {
-                biased;
-                _ = closed.wait_for(|closed| *closed) => return,
-                response = self.deps.configuration_manager.change(&self.deps.id, request) => response,
-            };
+            let change = self.deps.configuration_manager.change(&self.deps.id, request);
+            let Some(response) = unless_closed(&mut closed, change).await else { return };
             match response {
                 Some(recorded) if recorded.version > request.version => {
                     if self.deps.is_asynchronous && matches!(request.change, primary_backup::Change::TakeOver(_)) {

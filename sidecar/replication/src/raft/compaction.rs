@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use coterie_env::disk::is_out_of_space;
 use coterie_mutants::{Point, rarely};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::RaftEngine;
 use super::snapshots::SnapshotFile;
 use super::state_machine::Raft;
+use crate::closing::unless_closed;
 use crate::replica::Replica;
 
 /// The backoff after a snapshot that is due had to be postponed.
@@ -29,64 +32,49 @@ impl RaftEngine {
     /// Writes a snapshot whenever one is due, and registers it with Raft, which purges the log behind it. A snapshot that
     /// does not fit the volume is retried. Any other failure stops the replica, as a failure of its log does.
     pub(super) async fn run_compaction(self: Arc<Self>) {
-        let Self { raft, replica, file, log, .. } = &*self;
         let mut closed = self.closed.clone();
+        while unless_closed(&mut closed, self.replica.snapshot_due.notified()).await.is_some() {
+            let Some(()) = self.write_due_snapshots(&mut closed).await else { return };
+        }
+    }
+
+    /// Writes snapshots until none is due. Returns `None` if the partition is closed, or Raft has stopped.
+    async fn write_due_snapshots(&self, closed: &mut watch::Receiver<bool>) -> Option<()> {
+        let Self { raft, replica, file, log, .. } = self;
+        // Allow one early snapshot per wake-up, so that a wrong estimate cannot keep the disk busy.
+        let mut is_first = true;
         loop {
-            tokio::select! {
-                biased;
-                _ = closed.changed() => return,
-                () = replica.snapshot_due.notified() => {}
+            let is_short = replica.meter.capacity.needs_compaction();
+            let sealed = if is_short { log.last_sealed_index() } else { None };
+            // A fixed number of entries stays behind a snapshot, however large they are, so purge them too. Raft
+            // purges no entry that the snapshot lacks.
+            if let Some(index) = sealed {
+                raft.trigger().purge_log(index).await.ok()?;
             }
-            // Allow one early snapshot per wake-up, so that a wrong estimate cannot keep the disk busy.
-            let mut is_first = true;
-            loop {
-                let is_short = replica.meter.capacity.needs_compaction();
-                let sealed = if is_short { log.last_sealed_index() } else { None };
-                // A fixed number of entries stays behind a snapshot, however large they are, so purge them too. Raft
-                // purges no entry that the snapshot lacks.
-                if let Some(index) = sealed
-                    && raft.trigger().purge_log(index).await.is_err()
-                {
-                    return;
-                }
-                if !(replica.is_snapshot_due() || is_short && is_first && frees_space(replica, file, sealed)) {
-                    break;
-                }
-                if !is_short && replica.staggers_snapshots.load(Ordering::Relaxed) {
-                    let delay = stagger(replica.state().membership.voter_ids(), self.node.0);
-                    tokio::select! {
-                        biased;
-                        _ = closed.changed() => return,
-                        () = tokio::time::sleep(delay) => {}
-                    }
-                }
-                let result = match try_snapshot(replica, file).await {
-                    Attempt::Done(result) => result,
-                    Attempt::RetryAfter(backoff) => tokio::select! {
-                        biased;
-                        _ = closed.changed() => return,
-                        () = tokio::time::sleep(backoff) => continue,
-                    },
-                };
-                // A follower that has meanwhile started to receive the previous snapshot needs the log that follows it.
-                while result.is_ok() && file.is_previous_in_use().await && !replica.is_snapshot_overdue() {
-                    tokio::select! {
-                        biased;
-                        _ = closed.changed() => return,
-                        () = tokio::time::sleep(SNAPSHOT_BACKOFF) => {}
-                    }
-                }
-                is_first = false;
-                file.set_write_result(result);
-                if raft.trigger().snapshot().await.is_err() {
-                    return;
-                }
-                tokio::select! {
-                    biased;
-                    _ = closed.changed() => return,
-                    () = registered(raft, file) => {}
-                }
+            if !(replica.is_snapshot_due() || is_short && is_first && frees_space(replica, file, sealed)) {
+                return Some(());
             }
+
+            if !is_short && replica.staggers_snapshots.load(Ordering::Relaxed) {
+                let delay = stagger(replica.state().membership.voter_ids(), self.node.0);
+                unless_closed(closed, sleep(delay)).await?;
+            }
+            let result = match try_snapshot(replica, file).await {
+                Attempt::Done(result) => result,
+                Attempt::RetryAfter(backoff) => {
+                    unless_closed(closed, sleep(backoff)).await?;
+                    continue;
+                }
+            };
+
+            // A follower that has meanwhile started to receive the previous snapshot needs the log that follows it.
+            while result.is_ok() && file.is_previous_in_use().await && !replica.is_snapshot_overdue() {
+                unless_closed(closed, sleep(SNAPSHOT_BACKOFF)).await?;
+            }
+            is_first = false;
+            file.set_write_result(result);
+            raft.trigger().snapshot().await.ok()?;
+            unless_closed(closed, registered(raft, file)).await?;
         }
     }
 }

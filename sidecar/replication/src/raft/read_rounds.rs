@@ -25,6 +25,7 @@ use tokio::sync::{Notify, watch};
 
 use super::RaftEngine;
 use super::acks::is_majority;
+use crate::closing::unless_closed;
 use crate::codec::{self, Kind};
 use crate::layout::{self, Encoded};
 use crate::timing::STALL_TIMEOUT;
@@ -98,11 +99,7 @@ impl RaftEngine {
                 finished.send_replace(Round { number, confirmed });
             }
         };
-        tokio::select! {
-            biased;
-            _ = closed.changed() => {}
-            () = rounds => {}
-        }
+        unless_closed::<()>(&mut closed, rounds).await;
         finished.send_replace(Round { number: u64::MAX, confirmed: None });
     }
 
