@@ -36,39 +36,31 @@ impl DueTimes {
             Recurrence::Interval(interval_ms) => return Ok(Self::Interval((*interval_ms).max(1))),
             Recurrence::Cron { expression, time_zone } => (expression, time_zone),
         };
-        match cron::Schedule::parse_with_seconds(expression, Some(time_zone)) {
-            Ok(schedule) => Ok(Self::Cron(Box::new(schedule))),
-            Err(cron::Error::Expression { expression, .. }) if expression.to_lowercase().starts_with("@every") => {
-                Err(invalid(
-                    "cron",
-                    format_args!(
-                        "is `{expression}`, which is an interval; give the schedule an interval instead of cron"
-                    ),
-                ))
+        let error = match cron::Schedule::parse_with_seconds(expression, Some(time_zone)) {
+            Ok(schedule) => return Ok(Self::Cron(Box::new(schedule))),
+            Err(error) => error,
+        };
+
+        let field = if matches!(error, cron::Error::TimeZone(_)) { "time_zone" } else { "cron" };
+        let problem = match error {
+            cron::Error::Expression { expression, .. } if expression.to_lowercase().starts_with("@every") => {
+                format!("is `{expression}`, which is an interval; give the schedule an interval instead of cron")
             }
-            Err(cron::Error::Expression { expression, cause }) => Err(invalid(
-                "cron",
-                format_args!(
-                    "is `{expression}` ({cause}); give minute, hour, day, month and weekday, as in `0 2 * * SAT`; their \
-                     ranges are 0-59, 0-23, 1-31, 1-12 and 0-7"
-                ),
-            )),
-            Err(cron::Error::NeverOccurs(expression)) => {
-                Err(invalid("cron", format_args!("is `{expression}`, which matches no date; correct its day or month")))
+            cron::Error::Expression { expression, cause } => format!(
+                "is `{expression}` ({cause}); give minute, hour, day, month and weekday, as in `0 2 * * SAT`; their \
+                 ranges are 0-59, 0-23, 1-31, 1-12 and 0-7"
+            ),
+            cron::Error::NeverOccurs(expression) => {
+                format!("is `{expression}`, which matches no date; correct its day or month")
             }
-            Err(cron::Error::InlineTimeZone(expression)) => Err(invalid(
-                "cron",
-                format_args!(
-                    "is `{expression}`, which starts with a time zone; remove it, and put its name into time_zone"
-                ),
-            )),
-            Err(cron::Error::TimeZone(name)) => Err(invalid(
-                "time_zone",
-                format_args!(
-                    "is `{name}`, which is not an IANA time zone; use a name such as `Europe/Berlin` or `UTC`"
-                ),
-            )),
-        }
+            cron::Error::InlineTimeZone(expression) => {
+                format!("is `{expression}`, which starts with a time zone; remove it, and put its name into time_zone")
+            }
+            cron::Error::TimeZone(name) => {
+                format!("is `{name}`, which is not an IANA time zone; use a name such as `Europe/Berlin` or `UTC`")
+            }
+        };
+        Err(invalid(field, problem))
     }
 
     /// Like [`DueTimes::parse`], for a recurrence that is not stored yet. A stored one keeps its meaning.

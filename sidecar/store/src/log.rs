@@ -297,16 +297,7 @@ impl PartitionLog {
     /// Returns the existing entries of a range in order, up to `bytes_max` but at least one. May block on the disk for
     /// entries that are not cached. A damaged entry gives `InvalidData` and fails the log.
     pub fn read(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
-        let start = match range.start_bound() {
-            Bound::Included(index) => *index,
-            Bound::Excluded(index) => index.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(index) => index.saturating_add(1),
-            Bound::Excluded(index) => *index,
-            Bound::Unbounded => u64::MAX,
-        };
+        let (start, end) = half_open(&range);
         self.handle.shared.read(&self.key, start, end, bytes_max)
     }
 
@@ -328,4 +319,19 @@ impl PartitionLog {
     pub fn key(&self) -> &str {
         &self.key
     }
+}
+
+/// Converts a range of log indexes to `start..end`.
+pub fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (start, end)
 }

@@ -8,6 +8,7 @@ use crate::command::{Command, GroupOp, LockOp, MapOp, Query, QueueOp, RegistryOp
 use crate::ids::{ConsumerId, GroupName, PartitionGroupName, QueueId};
 use crate::machine::{ClaimRef, Ownership};
 use crate::registry::{MemberKind, PrimitiveAddress};
+use crate::routing::primitive_of_query;
 
 /// What a command or a query would do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -259,16 +260,6 @@ pub fn command_target(command: &Command) -> String {
 #[allow(clippy::wildcard_enum_match_arm, reason = "it decides no right")]
 pub fn query_target(query: &Query) -> String {
     match query {
-        Query::Entry { map, .. } | Query::FencedEntry { map, .. } | Query::Entries { map, .. } => format!("map/{map}"),
-        Query::ViewPage(view) => format!("map/{}", view.map),
-        Query::Lock(lock) => format!("lock/{lock}"),
-        Query::Group(group)
-        | Query::GroupPart(group, _)
-        | Query::Terms(group)
-        | Query::Member { group, .. }
-        | Query::Shards { group, .. } => {
-            format!("group/{group}")
-        }
         Query::Queue(queue)
         | Query::Task { queue, .. }
         | Query::DeadLetters { queue, .. }
@@ -276,7 +267,6 @@ pub fn query_target(query: &Query) -> String {
         | Query::WaitingTasks { queue, .. }
         | Query::Schedules { queue, .. } => format!("queue/{queue}"),
         Query::Primitive(PrimitiveAddress { kind, name, .. }) => format!("{kind}/{name}"),
-        Query::Members(query) => format!("group/{}", query.group),
         Query::Groups => "group/*".to_owned(),
         Query::List(list) => match list.kind {
             ListKind::Groups | ListKind::PagedGroups => "group/*".to_owned(),
@@ -284,6 +274,6 @@ pub fn query_target(query: &Query) -> String {
             ListKind::Locks => "lock/*".to_owned(),
             ListKind::Queues(_) => "queue/*".to_owned(),
         },
-        _ => String::new(),
+        _ => primitive_of_query(query).map(|primitive| primitive.to_string()).unwrap_or_default(),
     }
 }

@@ -2,13 +2,13 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
-use coterie_store::log::{Demand, Log, PartitionLog};
+use coterie_store::log::{Demand, Log, PartitionLog, half_open};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -181,21 +181,6 @@ impl LogStorage {
 fn decode_log_id(what: &'static str, mark: Option<Bytes>) -> io::Result<Option<LogId>> {
     let decoded = mark.map(|bytes| codec::decode_metadata(what, &bytes)).transpose()?;
     Ok(decoded.map(|Encoded(id)| id))
-}
-
-/// Converts a range to `start..end`.
-fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
-    let start = match range.start_bound() {
-        Bound::Included(start) => *start,
-        Bound::Excluded(before) => before.saturating_add(1),
-        Bound::Unbounded => 0,
-    };
-    let end = match range.end_bound() {
-        Bound::Included(last) => last.saturating_add(1),
-        Bound::Excluded(end) => *end,
-        Bound::Unbounded => u64::MAX,
-    };
-    (start, end)
 }
 
 impl RaftLogReader<TypeConfig> for LogStorage {
