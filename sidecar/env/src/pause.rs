@@ -4,10 +4,9 @@
 //! [`gated`], which checks the [`Gate`] of its process. Tasks that a library spawns inherit the gate of the spawning
 //! task, if the library accepts a custom executor.
 
-use std::future::Future;
-use std::pin::Pin;
+use std::future::{Future, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 tokio::task_local! {
     static CURRENT_GATE: Gate;
@@ -57,7 +56,12 @@ impl Gate {
 
     /// Wraps a task so that it pauses with this process.
     pub fn task<F: Future>(&self, task: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT_GATE.scope(self.clone(), Gated { gate: self.clone(), task: Box::pin(task) })
+        let (gate, mut task) = (self.clone(), Box::pin(task));
+        let pausing = poll_fn(move |context| {
+            ready!(gate.poll_open(context));
+            task.as_mut().poll(context)
+        });
+        CURRENT_GATE.scope(self.clone(), pausing)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -69,20 +73,6 @@ impl Gate {
 pub fn gated<F: Future>(task: F) -> impl Future<Output = F::Output> + use<F> {
     // The default gate is never closed.
     CURRENT_GATE.try_with(Gate::clone).unwrap_or_default().task(task)
-}
-
-struct Gated<F> {
-    gate: Gate,
-    task: Pin<Box<F>>,
-}
-
-impl<F: Future> Future for Gated<F> {
-    type Output = F::Output;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        std::task::ready!(self.gate.poll_open(context));
-        self.task.as_mut().poll(context)
-    }
 }
 
 #[cfg(test)]

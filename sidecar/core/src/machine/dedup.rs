@@ -480,30 +480,6 @@ fn stored_form(outcome: &Outcome, machine_version: u32) -> Outcome {
 
 /// Returns a view without members. It copies none, because there may be thousands.
 fn view_without_members(view: &GroupView) -> GroupView {
-    let GroupView {
-        name,
-        term,
-        leader,
-        releasing,
-        members: _,
-        config,
-        config_revision,
-        revision,
-        last_event,
-        suspensions,
-        omits_members: _,
-    } = view;
-    GroupView {
-        name: name.clone(),
-        term: *term,
-        leader: *leader,
-        releasing: *releasing,
-        suspensions: suspensions.clone(),
-        members: Vec::new(),
-        omits_members: false,
-        config: *config,
-        config_revision: *config_revision,
-        revision: *revision,
-        last_event: *last_event,
-    }
+    let (name, suspensions) = (view.name.clone(), view.suspensions.clone());
+    GroupView { name, suspensions, members: Vec::new(), omits_members: false, ..*view }
 }

@@ -71,7 +71,7 @@ impl Disk for SystemDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         let file = open(path)?;
         file.try_lock().map_err(io::Error::from)?;
-        Ok(Box::new(SystemLock { _file: file }))
+        Ok(Box::new(file))
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
@@ -133,11 +133,7 @@ impl File for SystemFile {
 }
 
 /// An advisory lock (`flock`), which the kernel releases however the process exits.
-struct SystemLock {
-    _file: fs::File,
-}
-
-impl Lock for SystemLock {}
+impl Lock for fs::File {}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]

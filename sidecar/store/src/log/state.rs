@@ -80,15 +80,10 @@ pub(super) struct Partition {
 }
 
 /// A value, and the segment in which it was last written.
+#[derive(Default)]
 pub(super) struct Located<T> {
     pub(super) value: Option<T>,
     pub(super) segment: Option<u32>,
-}
-
-impl<T> Default for Located<T> {
-    fn default() -> Self {
-        Located { value: None, segment: None }
-    }
 }
 
 impl<T> Located<T> {
@@ -398,13 +393,9 @@ impl State {
 
     /// Takes records from the front of the queue, up to `bytes_max` but at least one.
     pub(super) fn take(&mut self, bytes_max: usize) -> Vec<QueuedChange> {
-        let mut taken = Vec::new();
+        let mut taken: Vec<QueuedChange> = Vec::new();
         let mut bytes = 0;
-        while let Some(op) = self.queue.front() {
-            if !taken.is_empty() && bytes + op.bytes > bytes_max {
-                break;
-            }
-            let op = self.queue.pop_front().expect("there is a front");
+        while let Some(op) = self.queue.pop_front_if(|op| taken.is_empty() || bytes + op.bytes <= bytes_max) {
             bytes += op.bytes;
             self.queued_bytes -= op.bytes;
             self.urgent -= usize::from(op.done.is_some());
