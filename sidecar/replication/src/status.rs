@@ -94,11 +94,6 @@ impl Membership {
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.iter().any(|voters| voters.contains(&node))
     }
-
-    /// Returns the replicas that receive the log but do not vote.
-    pub fn learners(&self) -> impl Iterator<Item = NodeId> {
-        self.replicas.keys().copied().filter(|node| !self.is_voter(*node))
-    }
 }
 
 impl From<&RaftMetrics> for Membership {

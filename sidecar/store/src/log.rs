@@ -50,7 +50,7 @@
 //!
 //! # Failure
 //! An I/O error is final, because the content of the page cache and the disk is unknown afterwards. Every later call
-//! fails, [`Log::healthy`] returns false, and the process must restart. Rejections (`StorageFull`, `WouldBlock`,
+//! fails, [`Log::failure`] returns the error, and the process must restart. Rejections (`StorageFull`, `WouldBlock`,
 //! `InvalidInput`) are not failures.
 
 use std::io;
@@ -167,12 +167,8 @@ impl Log {
         self.handle.shared.change(&Arc::from(key), Change::Forget).await
     }
 
-    /// Returns false after an I/O error. Every call then fails, and the process must restart.
-    pub fn healthy(&self) -> bool {
-        self.handle.shared.failure().is_none()
-    }
-
-    /// Returns the message of the I/O error that stopped the log, if any.
+    /// Returns the message of the I/O error that stopped the log, if any. Every call then fails, and the process must
+    /// restart.
     pub fn failure(&self) -> Option<String> {
         self.handle.shared.failure()
     }
@@ -313,11 +309,6 @@ impl PartitionLog {
         let active = state.active_segment();
         let entries = state.partitions.get(&self.key)?.written_entries();
         entries.filter(|(_, at)| at.segment < active).map(|(index, _)| index).max()
-    }
-
-    /// Returns the partition's key.
-    pub fn key(&self) -> &str {
-        &self.key
     }
 }
 

@@ -19,7 +19,7 @@ fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
 }
 
 fn learners(membership: &Membership) -> Vec<u64> {
-    membership.learners().map(|node| node.0).collect()
+    membership.replicas.keys().filter(|node| !membership.is_voter(**node)).map(|node| node.0).collect()
 }
 
 fn rejection<T: std::fmt::Debug>(result: Result<T, ProposeError>) -> (ErrorCode, String) {

@@ -35,7 +35,7 @@ fn saved_state_survives_a_restart() {
         assert_eq!(indexes(&log.partition("two")), [7, 8]);
         assert_eq!(log.partitions(), ["one", "two"]);
         assert_eq!(log.partition("three").state(), LogState::default());
-        assert!(log.healthy());
+        assert!(log.failure().is_none());
     });
 }
 
@@ -120,7 +120,7 @@ fn gaps_overlaps_and_purged_indexes_are_rejected_and_change_nothing() {
         append(&partition, [10]).await.unwrap();
         partition.purge(3, bytes("an older one")).await.unwrap();
         assert_eq!(partition.state().purged, Some((9, bytes("id"))));
-        assert!(log.healthy());
+        assert!(log.failure().is_none());
     });
 }
 
@@ -262,7 +262,7 @@ fn an_io_error_is_final_and_reported() {
         assert!(one.await.unwrap().is_err());
         assert!(two.await.unwrap().is_err());
         disk.fail(None);
-        assert!(!log.healthy());
+        assert!(log.failure().is_some());
         assert!(log.failed().await.contains("write and flush"));
         assert!(append(&partition, [4]).await.is_err());
         assert!(partition.save_vote(bytes("v")).await.is_err());
@@ -282,7 +282,7 @@ fn closing_writes_the_queue_and_rejects_later_appends() {
         log.close().await;
         queued.await.unwrap().unwrap();
         assert!(append(&partition, [2]).await.is_err());
-        assert!(log.healthy(), "closing is no failure");
+        assert!(log.failure().is_none(), "closing is no failure");
     });
 }
 

@@ -214,7 +214,7 @@ async fn run(log: &Log, start: Model, steps: &[Step]) -> History {
     let mut history = History::new(start);
     for step in steps {
         match step {
-            Step::Call(key, call) if log.healthy() => history.start_call(log, key, call),
+            Step::Call(key, call) if log.failure().is_none() => history.start_call(log, key, call),
             Step::Call(..) => break,
             Step::Yield(times) => {
                 for _ in 0..*times {

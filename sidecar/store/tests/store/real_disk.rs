@@ -67,7 +67,7 @@ async fn reads_stay_intact_while_their_segment_is_freed() {
     for reader in readers {
         assert!(reader.join().unwrap() > 0);
     }
-    assert!(log.healthy());
+    assert!(log.failure().is_none());
     log.close().await;
 }
 

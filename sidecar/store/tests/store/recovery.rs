@@ -245,7 +245,7 @@ fn an_entry_that_rots_while_the_log_is_open_is_not_served() {
         let error = log.partition("p").read(1..=1, 10).unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
         assert!(error.to_string().contains("is damaged"), "{error}");
-        assert!(!log.healthy());
+        assert!(log.failure().is_some());
     });
 }
 

@@ -26,7 +26,7 @@ fn a_full_volume_rejects_growth_accepts_votes_and_purges_and_recovers() {
         partition.save_vote(bytes("v")).await.unwrap();
         partition.truncate_after(Some(2)).await.unwrap();
         partition.purge(1, bytes("id")).await.unwrap();
-        assert!(log.healthy());
+        assert!(log.failure().is_none());
         disk.set_free_bytes(u64::MAX);
         until(|| log.check_space(Demand::Growth, 1).is_ok()).await;
         append(&partition, [3]).await.unwrap();
@@ -83,7 +83,7 @@ fn unknown_free_space_rejects_growth_but_does_not_fail_the_log() {
         log.check_space(Demand::Reserve, 1).unwrap();
         disk.fail_free_bytes(None);
         until(|| log.check_space(Demand::Growth, 1).is_ok()).await;
-        assert!(log.healthy());
+        assert!(log.failure().is_none());
     });
 }
 
@@ -108,7 +108,7 @@ fn a_volume_filled_by_another_process_still_accepts_the_reserve_and_recovers() {
         partition.save_vote(bytes("v")).await.unwrap();
         partition.purge(index - 1, bytes("id")).await.unwrap();
         settle().await;
-        assert!(log.healthy());
+        assert!(log.failure().is_none());
         disk.set_capacity(1 << 20);
         until(|| log.check_space(Demand::Growth, 600).is_ok()).await;
         append(&partition, [index + 1]).await.unwrap();
@@ -131,7 +131,7 @@ fn a_partly_prepared_segment_is_removed_when_the_volume_fills() {
         settle().await;
         assert_eq!(disk.read(&spare).unwrap_err().kind(), ErrorKind::NotFound);
         append(&log.partition("p"), [1]).await.unwrap();
-        assert!(log.healthy());
+        assert!(log.failure().is_none());
         disk.set_capacity(u64::MAX);
         append(&log.partition("p"), [2]).await.unwrap();
         settle().await;
