@@ -1,20 +1,15 @@
 //! Typed names and identifiers.
 
-use std::fmt;
 use std::sync::Arc;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 macro_rules! number {
     ($(#[$meta:meta])* $name:ident) => {
         $(#[$meta])*
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
         pub struct $name(pub u64);
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
-            }
-        }
     };
 }
 
@@ -107,13 +102,8 @@ impl TaskId {
 macro_rules! name {
     ($(#[$meta:meta])* $name:ident) => {
         $(#[$meta])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
         pub struct $name(pub String);
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
-            }
-        }
         impl From<&str> for $name {
             fn from(text: &str) -> Self {
                 Self(text.to_owned())
@@ -154,7 +144,8 @@ name!(
 );
 
 /// The full name of a task queue. A queue lives in its group's partition.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{group}/{queue}")]
 pub struct QueueId {
     /// The group.
     pub group: GroupName,
@@ -163,16 +154,10 @@ pub struct QueueId {
 }
 
 impl QueueId {
-    /// Parses the output of [`fmt::Display`]. Names contain no `/`.
+    /// Parses the output of [`std::fmt::Display`]. Names contain no `/`.
     pub fn parse(text: &str) -> Option<Self> {
         let (group, queue) = text.split_once('/')?;
         Some(Self { group: group.into(), queue: queue.into() })
-    }
-}
-
-impl fmt::Display for QueueId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.group, self.queue)
     }
 }
 
@@ -205,7 +190,8 @@ impl PrimitiveKind {
 }
 
 /// A primitive within its partition group. Cheap to clone.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{}/{name}", kind.label())]
 pub struct Primitive {
     /// Its kind.
     pub kind: PrimitiveKind,
@@ -214,17 +200,11 @@ pub struct Primitive {
 }
 
 impl Primitive {
-    /// Parses the output of [`fmt::Display`].
+    /// Parses the output of [`std::fmt::Display`].
     pub fn parse(text: &str) -> Option<Self> {
         let (label, name) = text.split_once('/')?;
         let kind = PrimitiveKind::ALL.into_iter().find(|kind| kind.label() == label)?;
         Some(Self { kind, name: name.into() })
-    }
-}
-
-impl fmt::Display for Primitive {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.kind.label(), self.name)
     }
 }
 
@@ -263,7 +243,8 @@ impl PartitionGroupName {
 }
 
 /// One partition of a partition group. Partitions are counted from 1.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{group}/{index}")]
 pub struct PartitionId {
     /// The partition group.
     pub group: PartitionGroupName,
@@ -275,12 +256,6 @@ impl PartitionId {
     /// Returns the management group's only partition.
     pub fn system() -> Self {
         Self { group: PartitionGroupName::from(PartitionGroupName::SYSTEM), index: 1 }
-    }
-}
-
-impl fmt::Display for PartitionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.group, self.index)
     }
 }
 
@@ -339,16 +314,11 @@ impl RequestId {
 }
 
 /// A position in the event order of one partition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{revision}.{ordinal}")]
 pub struct EventId {
     /// The revision that produced the event.
     pub revision: Revision,
     /// The event's index within that revision, from 0.
     pub ordinal: u32,
-}
-
-impl fmt::Display for EventId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.revision, self.ordinal)
-    }
 }

@@ -8,8 +8,7 @@
 //! Applications cannot delete what a partition keeps of its own accord. [`Retention`] bounds the part that can be dropped.
 //! The rest is bookkeeping, which counts only beyond an [`Allowance`].
 
-use std::iter::Sum;
-use std::ops::{Add, Sub};
+use derive_more::{Add, Sub, Sum};
 
 use crate::code::{ErrorCode, Rejection};
 use crate::command::Envelope;
@@ -29,34 +28,12 @@ const UNUSED_NAME_BYTES: u64 = 1_000;
 pub const PEAK_PER_QUOTA: u64 = 2;
 
 /// The memory that counts against a quota.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Add, Sub, Sum)]
 pub struct ChargedMemory {
     /// All of it.
     pub bytes: u64,
     /// The part that groups, locks and schedules take.
     pub coordination_bytes: u64,
-}
-
-impl Add for ChargedMemory {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self { bytes: self.bytes + other.bytes, coordination_bytes: self.coordination_bytes + other.coordination_bytes }
-    }
-}
-
-impl Sub for ChargedMemory {
-    type Output = Self;
-
-    fn sub(self, other: Self) -> Self {
-        Self { bytes: self.bytes - other.bytes, coordination_bytes: self.coordination_bytes - other.coordination_bytes }
-    }
-}
-
-impl Sum for ChargedMemory {
-    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
-        parts.fold(Self::default(), Add::add)
-    }
 }
 
 /// The bookkeeping that each partition of a group keeps beside the quota, in addition to half the size of its data.

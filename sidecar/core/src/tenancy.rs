@@ -3,8 +3,8 @@
 //! The registry stores these types, so their fields and the order of their variants are a released format.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::code::{ErrorCode, Rejection};
@@ -48,7 +48,8 @@ impl Access {
 }
 
 /// Who a client sidecar is, according to its certificate.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{namespace}/{service_account}")]
 pub struct ClientIdentity {
     /// The namespace of its pod.
     pub namespace: String,
@@ -60,12 +61,6 @@ impl ClientIdentity {
     /// Returns the identity of a ServiceAccount.
     pub fn new(namespace: impl Into<String>, service_account: impl Into<String>) -> Self {
         Self { namespace: namespace.into(), service_account: service_account.into() }
-    }
-}
-
-impl fmt::Display for ClientIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.namespace, self.service_account)
     }
 }
 

@@ -3,8 +3,7 @@
 //! The management group's revision holds it in the bits above [`TERM_BITS`]. Below machine version 14, it also gave each
 //! restore its range of [counted generations](crate::generation).
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{GENERATIONS_MAX, Revision, TERM_BITS};
@@ -17,7 +16,7 @@ const _: () = assert!((Timeline::MAX.0 as u64 + 1) * GENERATIONS == GENERATIONS_
 const _: () = assert!(Revision::MAX.0 >> TERM_BITS == Timeline::MAX.0 as u64);
 
 /// The number of a cluster's timeline. It is 0 unless the cluster was restored from a backup or from copied volumes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
 pub struct Timeline(pub u32);
 
 impl Timeline {
@@ -57,11 +56,5 @@ impl Timeline {
 
     fn saturating(number: u64) -> Self {
         Self(u32::try_from(number).unwrap_or(u32::MAX))
-    }
-}
-
-impl fmt::Display for Timeline {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

@@ -1,6 +1,6 @@
 //! The identities of the registered client sidecars, indexed so that counting them visits no sidecar.
 
-use std::ops::Deref;
+use derive_more::Deref;
 
 use crate::chunks::ChunkedMap;
 use crate::ids::MemberName;
@@ -8,8 +8,9 @@ use crate::tenancy::ClientIdentity;
 
 /// The identities of client sidecars by name. They serve defaults, quotas and listings. Rights never depend on them,
 /// because those follow from the certificate of each call.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deref)]
 pub struct ClientIdentities {
+    #[deref]
     by_name: ChunkedMap<MemberName, ClientIdentity>,
     /// Never 0.
     counts: ChunkedMap<ClientIdentity, usize>,
@@ -43,13 +44,5 @@ impl ClientIdentities {
             self.counts.remove(&former);
         }
         Some(former)
-    }
-}
-
-impl Deref for ClientIdentities {
-    type Target = ChunkedMap<MemberName, ClientIdentity>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.by_name
     }
 }

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::Deref;
 
+use derive_more::Deref;
 use serde::{Deserialize, Serialize};
 
 use super::records::{PrimitiveAddress, PrimitiveRecord, ReplicationOptions};
@@ -16,9 +16,10 @@ use crate::names;
 type Records = ChunkedMap<PrimitiveAddress, PrimitiveRecord>;
 
 /// The records of primitives by address. Only the records are encoded; the indexes are derived from them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Deref)]
 #[serde(from = "Records", into = "Records")]
 pub struct PrimitiveRegistry {
+    #[deref]
     records: Records,
     /// The records of deleted primitives.
     tombstones: ChunkedMap<PrimitiveAddress, ()>,
@@ -176,14 +177,6 @@ fn non_canonical_key(address: &PrimitiveAddress) -> Option<(PrimitiveAddress, St
     let name = names::canonical(&address.name);
     (name != address.name)
         .then(|| (PrimitiveAddress { name: name.into_owned(), ..address.clone() }, address.name.clone()))
-}
-
-impl Deref for PrimitiveRegistry {
-    type Target = Records;
-
-    fn deref(&self) -> &Records {
-        &self.records
-    }
 }
 
 impl From<Records> for PrimitiveRegistry {
