@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use coterie_core::config::Config;
 use coterie_core::registry::MemberKind;
-use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection};
+use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run};
 use coterie_env::Env;
-use coterie_replication::{Capacity, Options, Partition, Ticker};
+use coterie_replication::{Capacity, ConfigurationManager, InitialState, MemoryOptions, Options, Partition, Ticker};
 use coterie_store::data_dir::Identity;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -195,6 +195,31 @@ impl ReplicaHost {
             ticker: self.owner.ticker.clone(),
             capacity: self.capacity.clone(),
             snapshot_entries: store.sizes.snapshot_entries,
+            machine_version: self.owner.versions.machine,
+        }
+    }
+
+    /// Returns the default options of an in-memory replica: empty, synchronous, and allowed to serve alone.
+    pub(super) fn memory_options(
+        &self,
+        id: &PartitionId,
+        generation: u64,
+        registry: Arc<dyn ConfigurationManager>,
+    ) -> MemoryOptions {
+        MemoryOptions {
+            env: self.owner.env.clone(),
+            id: id.clone(),
+            node: NodeId(self.owner.identity().node_id),
+            member: self.owner.name().clone(),
+            run: Run(self.owner.run),
+            generation,
+            initial_state: InitialState::Empty,
+            min_in_sync: 1,
+            is_asynchronous: false,
+            transport: Arc::new(self.transport.clone()),
+            configuration_manager: registry,
+            ticker: self.owner.ticker.clone(),
+            capacity: self.capacity.clone(),
             machine_version: self.owner.versions.machine,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_core::command::RegistryOp;
 use coterie_core::registry::{ClusterRegistry, MemberRecord, PartitionRecord};
-use coterie_core::{MemberName, NodeId, PartitionId};
+use coterie_core::{MemberName, NodeId};
 use coterie_replication::{Membership, Partition, Target};
 
 use super::parts::LocalSidecar;
@@ -17,12 +17,7 @@ use crate::routing::router::Router;
 const RECONFIGURATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps a Raft partition's voters equal to its recorded placement while this replica leads.
-pub(super) async fn keep_voters_current(
-    sidecar: Arc<LocalSidecar>,
-    router: Router,
-    id: PartitionId,
-    partition: Partition,
-) {
+pub(super) async fn keep_voters_current(sidecar: Arc<LocalSidecar>, router: Router, partition: Partition) {
     let mut leadership = partition.leadership();
     let mut registry = router.cluster_view().subscribe();
     let stop = sidecar.stopping();
@@ -31,11 +26,11 @@ pub(super) async fn keep_voters_current(
         let leads = leadership.borrow_and_update().leading;
         let view = registry.borrow_and_update().clone().filter(|_| leads);
         let result = match view {
-            Some(view) => reconcile_voters(&router, &id, &partition, &view.registry).await,
+            Some(view) => reconcile_voters(&router, &partition, &view.registry).await,
             None => Ok(()),
         };
         if let Some(cause) = failures.observe(&result, sidecar.env.clock.monotonic_ms()) {
-            tracing::warn!(partition = %id, cause, "reconfiguration is stuck, retrying");
+            tracing::warn!(partition = %partition.id(), cause, "reconfiguration is stuck, retrying");
         }
         let again = if result.is_ok() { Duration::MAX } else { Duration::from_millis(limits::BACKOFF_MS_MAX) };
         tokio::select! {
@@ -67,12 +62,8 @@ impl FailureStreak {
 }
 
 /// Changes the voters if needed and reports the result to the registry. After an error the caller must retry.
-async fn reconcile_voters(
-    router: &Router,
-    id: &PartitionId,
-    partition: &Partition,
-    known: &ClusterRegistry,
-) -> Result<(), String> {
+async fn reconcile_voters(router: &Router, partition: &Partition, known: &ClusterRegistry) -> Result<(), String> {
+    let id = partition.id();
     let record_in = |registry: &ClusterRegistry| registry.partition(id).map(|(_, partition)| partition.clone());
     let record = record_in(known);
     // The management group's leader records that group's placement.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coterie_core::primary_backup::Configuration;
 use coterie_core::registry::{ClusterRegistry, PartitionRecord};
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run};
-use coterie_replication::{ConfigurationManager, InitialState, MemoryOptions, Partition, Target, storage_key};
+use coterie_replication::{InitialState, MemoryOptions, Partition, Target, storage_key};
 
 use super::copies::AwaitedCopies;
 use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
@@ -210,8 +210,7 @@ impl ReplicaReconciler {
         min_in_sync: u32,
         is_asynchronous: bool,
     ) -> Option<Partition> {
-        let options =
-            in_memory(&self.sidecar, &self.host, &self.network, id, generation, self.management_client.clone());
+        let options = self.host.memory_options(id, generation, self.management_client.clone());
         let restored = self.staging.lock().take(id, generation);
         let initial_state = restored.map_or(InitialState::Empty, |machine| InitialState::State(Box::new(machine)));
         let options = MemoryOptions { initial_state, min_in_sync: min_in_sync as usize, is_asynchronous, ..options };
@@ -220,7 +219,6 @@ impl ReplicaReconciler {
             &self.host,
             &self.network,
             self.router.cluster_view(),
-            id,
             Partition::in_memory(options),
         )
         .await
@@ -243,11 +241,8 @@ pub(super) async fn open_partition(
     }
     match Partition::open(host.replica_options(store, id, generation)).await {
         Ok(partition) => {
-            let partition = start_serving(sidecar, host, network, router.cluster_view(), id, partition).await?;
-            sidecar.spawn(
-                "reconfiguration",
-                keep_voters_current(sidecar.clone(), router.clone(), id.clone(), partition.clone()),
-            );
+            let partition = start_serving(sidecar, host, network, router.cluster_view(), partition).await?;
+            sidecar.spawn("reconfiguration", keep_voters_current(sidecar.clone(), router.clone(), partition.clone()));
             Some(partition)
         }
         Err(_) if host.partitions.is_closed() => None,
@@ -263,42 +258,15 @@ pub(super) async fn open_partition(
     }
 }
 
-/// Returns the default options of an in-memory replica: empty, synchronous, and allowed to serve alone.
-pub(crate) fn in_memory(
-    sidecar: &LocalSidecar,
-    host: &ReplicaHost,
-    network: &PeerNetwork,
-    id: &PartitionId,
-    generation: u64,
-    registry: Arc<dyn ConfigurationManager>,
-) -> MemoryOptions {
-    MemoryOptions {
-        env: sidecar.env.clone(),
-        id: id.clone(),
-        node: NodeId(sidecar.identity().node_id),
-        member: sidecar.name().clone(),
-        run: Run(sidecar.run),
-        generation,
-        initial_state: InitialState::Empty,
-        min_in_sync: 1,
-        is_asynchronous: false,
-        transport: Arc::new(network.peers.clone()),
-        configuration_manager: registry,
-        ticker: sidecar.ticker.clone(),
-        capacity: host.capacity.clone(),
-        machine_version: sidecar.versions.machine,
-    }
-}
-
 /// Puts an open replica into service, unless the data directory is refused or the process stops.
 pub(crate) async fn start_serving(
     sidecar: &Arc<LocalSidecar>,
     host: &ReplicaHost,
     network: &Arc<PeerNetwork>,
     cluster_view: &ClusterView,
-    id: &PartitionId,
     partition: Partition,
 ) -> Option<Partition> {
+    let id = partition.id();
     if !host.partitions.insert(id.clone(), partition.clone()) || sidecar.is_refused() {
         host.partitions.remove(id);
         partition.shutdown().await;
@@ -313,7 +281,7 @@ pub(crate) async fn start_serving(
         "version",
         super::versions::follow(sidecar.clone(), network.clone(), cluster_view.clone(), partition.clone()),
     );
-    sidecar.spawn("leader", follow_leader(cluster_view.clone(), id.clone(), partition.clone()));
+    sidecar.spawn("leader", follow_leader(cluster_view.clone(), partition.clone()));
     Some(partition)
 }
 
@@ -328,15 +296,15 @@ fn claim_gate(network: &PeerNetwork, cluster_view: &ClusterView, partition: &Par
 }
 
 /// Copies the leader of a local replica into the cluster view.
-async fn follow_leader(cluster_view: ClusterView, id: PartitionId, partition: Partition) {
+async fn follow_leader(cluster_view: ClusterView, partition: Partition) {
     let mut leadership = partition.leadership();
     loop {
         let now = leadership.borrow_and_update().clone();
         if let Some(member) = now.leader {
-            cluster_view.record_leader(&id, PartitionLeader { member: member.clone(), term: now.term });
+            cluster_view.record_leader(partition.id(), PartitionLeader { member: member.clone(), term: now.term });
             if now.leading && now.has_quorum {
                 // After a recovery, other members may have reported a lost leader of a higher term.
-                cluster_view.record_leader_hint(&id, &member);
+                cluster_view.record_leader_hint(partition.id(), &member);
             }
         }
         if leadership.changed().await.is_err() {

@@ -292,19 +292,12 @@ impl MemoryManagement {
         let first =
             Configuration { epoch: fork.epoch.number, ..Configuration::initial(fork.epoch.id, leader, [leader]) };
         let registry = Arc::new(LocalRegistry { recorded: Mutex::new(first), leads: fork.leads });
-        let options =
-            replicas::in_memory(&self.sidecar, &self.host, &self.network, &id, fork.epoch.id, registry.clone());
+        let options = self.host.memory_options(&id, fork.epoch.id, registry.clone());
         let min_in_sync = if fork.epoch.lacks_majority { 1 } else { fork.epoch.quorum.max(1) as usize };
         let partition = Partition::in_memory(MemoryOptions { initial_state, min_in_sync, ..options });
-        let partition = replicas::start_serving(
-            &self.sidecar,
-            &self.host,
-            &self.network,
-            self.router.cluster_view(),
-            &id,
-            partition,
-        )
-        .await?;
+        let partition =
+            replicas::start_serving(&self.sidecar, &self.host, &self.network, self.router.cluster_view(), partition)
+                .await?;
         let tenure = fork.leads.then(|| Tenure::start(fork.epoch, self.sidecar.env.clock.monotonic_ms()));
         let mut local = LocalReplica { partition, fork, registry, tenure, view_updates: None };
         // A member's own share of a majority counts from when it has a fork.
