@@ -26,7 +26,6 @@ use crate::routing::router::Router;
 const WITHOUT_REGISTRY: u64 = u64::MAX;
 
 /// Takes from peers what this sidecar's own replicas do not know.
-#[derive(Clone)]
 pub(crate) struct RegistrySync {
     pub(crate) sidecar: Arc<LocalSidecar>,
     pub(crate) host: Arc<ReplicaHost>,
@@ -123,32 +122,28 @@ impl RegistrySync {
         known_revision: u64,
         other_fork_since_ms: &mut Option<u64>,
     ) -> Result<u64, String> {
-        let mut client = self.network.peers.client(member).map_err(|rejection| rejection.message)?;
-        let asked_ms = self.sidecar.env.clock.monotonic_ms();
+        let Self { sidecar, network, router, rules_lease, .. } = self;
+        let mut client = network.peers.client(member).map_err(|rejection| rejection.message)?;
+        let asked_ms = sidecar.env.clock.monotonic_ms();
         let call =
-            client.directory(peer::RegistryRequest { machine_version: self.sidecar.versions.machine, known_revision });
-        let answer = self
-            .network
-            .peers
-            .unless_silent(member, call)
-            .await
-            .map_err(|status| status.message().to_owned())?
-            .into_inner();
+            client.directory(peer::RegistryRequest { machine_version: sidecar.versions.machine, known_revision });
+        let answer =
+            network.peers.unless_silent(member, call).await.map_err(|status| status.message().to_owned())?.into_inner();
 
         let (revision, rules_valid_ms) = (answer.revision, answer.rules_valid_ms);
         self.apply(member, answer, false, other_fork_since_ms).await?;
 
-        if self.router.cluster_view().view().is_ok_and(|view| view.revision.0 >= revision) {
-            self.rules_lease.extend(asked_ms.saturating_add(rules_valid_ms));
+        if router.cluster_view().view().is_ok_and(|view| view.revision.0 >= revision) {
+            rules_lease.extend(asked_ms.saturating_add(rules_valid_ms));
         }
         Ok(revision)
     }
 
     fn has_replica(&self) -> bool {
-        self.host.partitions.is_formed(&PartitionId::system())
-            || (is_voter(&self.sidecar)
-                && (is_in_memory(&self.sidecar, self.router.cluster_view())
-                    || !replacement::is_newcomer(&self.sidecar, &self.network)))
+        let Self { sidecar, host, network, router, .. } = self;
+        host.partitions.is_formed(&PartitionId::system())
+            || (is_voter(sidecar)
+                && (is_in_memory(sidecar, router.cluster_view()) || !replacement::is_newcomer(sidecar, network)))
     }
 
     /// Records the leaders that a peer knows, of the partitions that this sidecar does not host.
@@ -175,26 +170,23 @@ impl RegistrySync {
         is_partial: bool,
         other_fork_since_ms: &mut Option<u64>,
     ) -> Result<(), String> {
+        let Self { sidecar, host, network, router, rules_lease } = self;
+        let cluster_view = router.cluster_view();
         let has_replica = self.has_replica();
         let answering_cluster = identity_check::cluster_id(&answer.cluster_id);
-        let former = self
-            .router
-            .cluster_view()
-            .view()
-            .ok()
-            .filter(|view| answering_cluster.is_some_and(|id| id != view.cluster_id));
+        let former = cluster_view.view().ok().filter(|view| answering_cluster.is_some_and(|id| id != view.cluster_id));
         // Another cluster in memory is another fork too, for which this sidecar is about to restart.
         if let Some(former) = former.filter(|_| !has_replica && answer.leader_epoch.is_some()) {
-            predecessor::report(&self.network, member, &former).await?;
+            predecessor::report(network, member, &former).await?;
         }
 
         let is_same_fork = match has_replica {
-            true => self.network.peers.fork().accepts(answer.leader_epoch.map_or(0, |leader_epoch| leader_epoch.id)),
+            true => network.peers.fork().accepts(answer.leader_epoch.map_or(0, |leader_epoch| leader_epoch.id)),
             false => memory_management::accepts_fork(
-                &self.sidecar,
-                &self.host,
-                &self.network,
-                &self.router,
+                sidecar,
+                host,
+                network,
+                router,
                 answer.leader_epoch.as_ref(),
                 other_fork_since_ms,
             ),
@@ -203,67 +195,58 @@ impl RegistrySync {
             return Err("it belongs to another fork of the management group".to_owned());
         }
         self.record_leaders(&answer.leading)?;
-        let is_awaiting_voters = voters::is_awaiting_voters(&self.sidecar, &self.host, self.router.cluster_view());
-        if has_replica && !is_awaiting_voters && !voters::may_be_removed(&self.host) {
+        let is_awaiting_voters = voters::is_awaiting_voters(sidecar, host, cluster_view);
+        if has_replica && !is_awaiting_voters && !voters::may_be_removed(host) {
             return Ok(());
         }
-        if let Err(rejection) = versions::check(&self.sidecar, answer.machine_version) {
-            self.network.peer_monitor.refuse_self(rejection);
+        if let Err(rejection) = versions::check(sidecar, answer.machine_version) {
+            network.peer_monitor.refuse_self(rejection);
             return Ok(());
         }
-        let (registry, revision) = match self.router.cluster_view().view() {
+        let (registry, revision) = match cluster_view.view() {
             Ok(_) if answer.registry.is_empty() && has_replica => return Ok(()),
             Ok(view) if answer.registry.is_empty() => (view.registry.clone(), view.revision),
             view => (decode(&answer, view.as_deref().ok())?, Revision(answer.revision)),
         };
         // This member's configuration may not name the leader.
-        learn_addresses(&self.sidecar, &self.network, &registry);
+        learn_addresses(sidecar, network, &registry);
         if is_awaiting_voters {
-            return voters::refresh(&self.sidecar, &self.network, &self.router, &registry).await;
+            return voters::refresh(sidecar, network, router, &registry).await;
         }
         let cluster_id = answering_cluster.ok_or("no cluster id")?;
-        if has_replica
-            && !voters::is_elsewhere(&self.sidecar, &registry)
-            && !self.rules_lease.needs_rules_of_peer(cluster_id)
-        {
+        if has_replica && !voters::is_elsewhere(sidecar, &registry) && !rules_lease.needs_rules_of_peer(cluster_id) {
             return Ok(());
         }
         // A volume stores nothing about an in-memory cluster.
         if answer.leader_epoch.is_none() {
-            if !replacement::confirm_or_adopt_identity(&self.sidecar, &self.network, &self.router, Some(cluster_id))
-                .await?
-            {
+            if !replacement::confirm_or_adopt_identity(sidecar, network, router, Some(cluster_id)).await? {
                 return Ok(());
             }
-            bind_to_cluster(&self.sidecar, &self.network, cluster_id)?;
+            bind_to_cluster(sidecar, network, cluster_id)?;
         }
-        if let Some(former) = self.router.cluster_view().view().ok().filter(|view| view.cluster_id != cluster_id) {
-            predecessor::report(&self.network, member, &former).await?;
+        if let Some(former) = cluster_view.view().ok().filter(|view| view.cluster_id != cluster_id) {
+            predecessor::report(network, member, &former).await?;
 
             // Sessions, terms and addresses of the former cluster mean nothing in this one, so the process must restart.
             // It does so in place, because the kubelet's backoff after an exit grows to five minutes.
             tracing::warn!(%member, cluster_id = format!("{cluster_id:032x}"), "cluster was re-created, restarting");
-            self.sidecar.restart("the cluster was re-created");
+            sidecar.restart("the cluster was re-created");
             return Ok(());
         }
-        let known = self.router.cluster_view().view().ok().filter(|known| known.revision <= revision);
-        if known.is_some_and(|known| default_group::is_moved(&self.sidecar, &known.registry, &registry)) {
+        let known = cluster_view.view().ok().filter(|known| known.revision <= revision);
+        if known.is_some_and(|known| default_group::is_moved(sidecar, &known.registry, &registry)) {
             // Its applications' memberships and watches would stay in the former partition group.
             tracing::warn!(
                 partition_group = answer.default_partition_group,
                 "default partition group changed, restarting"
             );
-            self.sidecar.restart("the default partition group has changed");
+            sidecar.restart("the default partition group has changed");
             return Ok(());
         }
         let machine_version = answer.machine_version;
         let leader_epoch = answer.leader_epoch.map(memory_management::epoch_from_wire);
-        store_view(
-            &self.sidecar,
-            &self.network,
-            self.router.cluster_view(),
-            RegistryView { registry, revision, cluster_id, machine_version, leader_epoch, is_partial },
-        );
+        let view = RegistryView { registry, revision, cluster_id, machine_version, leader_epoch, is_partial };
+        store_view(sidecar, network, cluster_view, view);
         // The view has dropped the leaders of the partitions that were new to it.
         self.record_leaders(&answer.leading)
     }
@@ -299,35 +282,34 @@ fn bind_to_cluster(sidecar: &LocalSidecar, network: &PeerNetwork, cluster_id: u1
 impl ReplicaReconciler {
     /// Opens and closes replicas and learns addresses whenever the cluster view changes.
     pub(crate) async fn apply_views(self) {
-        let mut changes = self.router.cluster_view().subscribe();
-        let stop = self.sidecar.stopping();
+        let Self { sidecar, host, network, router, staging, awaited_copies, .. } = &self;
+        let mut changes = router.cluster_view().subscribe();
+        let stop = sidecar.stopping();
         let (mut is_cleaned_up, mut unknown) = (true, 0);
         loop {
             let view = changes.borrow_and_update().clone();
             if let Some(view) = view {
                 // A recovery may have lost this member's registration.
                 let recovered = std::mem::replace(&mut unknown, view.registry.unknown_generations) != unknown;
-                let record = view.registry.sidecar(self.sidecar.name());
+                let record = view.registry.sidecar(sidecar.name());
                 if recovered
-                    && record.is_none_or(|record| record.run != self.sidecar.run)
-                    && !register(&self.sidecar, &self.host, &self.network, &self.router).await
+                    && record.is_none_or(|record| record.run != sidecar.run)
+                    && !register(sidecar, host, network, router).await
                 {
                     return;
                 }
-                learn_addresses(&self.sidecar, &self.network, &view.registry);
-                if let Some(store) = self.sidecar.store() {
-                    if let Err(error) =
-                        voters::store_voters(&self.sidecar.env, store, &view.registry, view.cluster_id).await
+                learn_addresses(sidecar, network, &view.registry);
+                if let Some(store) = sidecar.store() {
+                    if let Err(error) = voters::store_voters(&sidecar.env, store, &view.registry, view.cluster_id).await
                     {
-                        self.sidecar.fail(format!("record the management group's voters: {error}"));
+                        sidecar.fail(format!("record the management group's voters: {error}"));
                         return;
                     }
                     self.reconcile(store).await;
-                    is_cleaned_up =
-                        delete_unused_data(&self.sidecar, &self.host, &self.router, &self.staging, store).await;
+                    is_cleaned_up = delete_unused_data(sidecar, host, router, staging, store).await;
                 }
             }
-            let is_done = is_cleaned_up && self.awaited_copies.lock().is_empty();
+            let is_done = is_cleaned_up && awaited_copies.lock().is_empty();
             let again = if is_done { Duration::MAX } else { Duration::from_millis(limits::REGISTRY_POLL_MS) };
             tokio::select! {
                 () = tokio::time::sleep(again) => {}

@@ -8,7 +8,7 @@ use coterie_core::registry::{ClusterRegistry, PartitionRecord};
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run};
 use coterie_replication::{InitialState, MemoryOptions, Partition, Target, storage_key};
 
-use super::copies::AwaitedCopies;
+use super::copies::{AwaitedCopies, prepare_replica};
 use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
 use super::reconfiguration::keep_voters_current;
 use super::staging::Staging;
@@ -118,68 +118,55 @@ fn pace_tenants(host: &ReplicaHost, cluster_view: &ClusterView) {
 impl ReplicaReconciler {
     /// Opens and closes replicas to match the cluster view.
     pub(super) async fn reconcile(&self, store: &Storage) {
-        if self.host.partitions.is_closed() {
+        let Self { sidecar, host, network, router, staging, awaited_copies, .. } = self;
+        let cluster_view = router.cluster_view();
+        if host.partitions.is_closed() {
             return;
         }
-        super::quotas::apply(&self.host, self.router.cluster_view());
-        pace_tenants(&self.host, self.router.cluster_view());
-        let desired = desired(&self.sidecar, self.router.cluster_view());
-        self.awaited_copies.lock().retain(|id, _| desired.contains_key(id));
+        super::quotas::apply(host, cluster_view);
+        pace_tenants(host, cluster_view);
+        let desired = desired(sidecar, cluster_view);
+        awaited_copies.lock().retain(|id, _| desired.contains_key(id));
         let is_desired =
             |id: &PartitionId, open: &Partition| desired.get(id).is_some_and(|it| it.generation == open.generation());
-        let view = self.router.cluster_view().view().ok();
+        let view = cluster_view.view().ok();
         let recorded = |id: &PartitionId, open: &Partition| {
             let (group, partition) = view.as_ref()?.registry.partition(id)?;
             partition.configuration.clone().filter(|_| group.generation_of(partition) == open.generation())
         };
-        for (id, open) in self.host.partitions.all() {
+        for (id, open) in host.partitions.all() {
             let may_close =
-                !id.group.is_system() || view.as_ref().is_some_and(|view| is_elsewhere(&self.sidecar, &view.registry));
+                !id.group.is_system() || view.as_ref().is_some_and(|view| is_elsewhere(sidecar, &view.registry));
             if may_close && !is_desired(&id, &open) && open.try_retire(recorded(&id, &open).as_ref()) {
-                self.host.close_replica(&id, open).await;
+                host.close_replica(&id, open).await;
             }
         }
         for (id, DesiredReplica { generation, is_leaving, kind }) in &desired {
-            match (self.host.partitions.get(id), kind) {
+            match (host.partitions.get(id), kind) {
                 (Some(_), ReplicaKind::Raft(_)) => {}
                 // The state was lost when the replica closed.
                 (None, ReplicaKind::InMemory { .. }) if *is_leaving => {}
                 (None, ReplicaKind::Raft(founders)) => {
-                    if let Err(reason) = Box::pin(super::copies::prepare_replica(
-                        &self.sidecar,
-                        &self.host,
-                        &self.network,
-                        self.router.cluster_view(),
-                        store,
-                        id,
-                        *generation,
-                    ))
-                    .await
+                    if let Err(reason) =
+                        Box::pin(prepare_replica(sidecar, host, network, cluster_view, store, id, *generation)).await
                     {
-                        if self.awaited_copies.lock().insert(id.clone(), reason.clone()).as_ref() != Some(&reason) {
+                        if awaited_copies.lock().insert(id.clone(), reason.clone()).as_ref() != Some(&reason) {
                             tracing::info!(partition = %id, reason, "copied replica stays closed");
                         }
                         continue;
                     }
-                    self.awaited_copies.lock().remove(id);
-                    let Some(partition) =
-                        open_partition(&self.sidecar, &self.host, &self.network, &self.router, store, id, *generation)
-                            .await
+                    awaited_copies.lock().remove(id);
+                    let Some(partition) = open_partition(sidecar, host, network, router, store, id, *generation).await
                     else {
                         return;
                     };
                     if id.group.is_system() {
-                        super::registry::spawn_view_updates(
-                            &self.sidecar,
-                            &self.network,
-                            self.router.cluster_view(),
-                            partition,
-                        );
+                        super::registry::spawn_view_updates(sidecar, network, cluster_view, partition);
                         continue;
                     }
-                    let is_founder = founders.iter().any(|founder| founder.node.0 == self.sidecar.identity().node_id);
+                    let is_founder = founders.iter().any(|founder| founder.node.0 == sidecar.identity().node_id);
                     if is_founder && let Err(error) = partition.form(founders.clone()).await {
-                        self.sidecar.fail(format!("form partition {id}: {error}"));
+                        sidecar.fail(format!("form partition {id}: {error}"));
                         return;
                     }
                 }
@@ -190,7 +177,7 @@ impl ReplicaReconciler {
                     };
                     let Some(partition) = open else { return };
                     partition.configure(recorded, replicas);
-                    let mut placed = replicas.keys().filter(|run| **run != Run(self.sidecar.run));
+                    let mut placed = replicas.keys().filter(|run| **run != Run(sidecar.run));
                     if *is_leaving && placed.all(|run| recorded.in_sync.contains(run)) {
                         partition.withdraw();
                     }
@@ -198,7 +185,7 @@ impl ReplicaReconciler {
             }
         }
         if let Some(generation) = desired.values().map(|replica| replica.generation).max() {
-            self.staging.lock().release(generation);
+            staging.lock().release(generation);
         }
     }
 
@@ -210,18 +197,12 @@ impl ReplicaReconciler {
         min_in_sync: u32,
         is_asynchronous: bool,
     ) -> Option<Partition> {
-        let options = self.host.memory_options(id, generation, self.management_client.clone());
-        let restored = self.staging.lock().take(id, generation);
+        let Self { sidecar, host, network, router, management_client, staging, .. } = self;
+        let options = host.memory_options(id, generation, management_client.clone());
+        let restored = staging.lock().take(id, generation);
         let initial_state = restored.map_or(InitialState::Empty, |machine| InitialState::State(Box::new(machine)));
         let options = MemoryOptions { initial_state, min_in_sync: min_in_sync as usize, is_asynchronous, ..options };
-        start_serving(
-            &self.sidecar,
-            &self.host,
-            &self.network,
-            self.router.cluster_view(),
-            Partition::in_memory(options),
-        )
-        .await
+        start_serving(sidecar, host, network, router.cluster_view(), Partition::in_memory(options)).await
     }
 }
 

@@ -94,23 +94,24 @@ pub(crate) struct MemoryManagement {
 impl MemoryManagement {
     /// Hosts a replica of the management group until the process stops.
     pub(crate) async fn run(self) {
-        let (stop, mut changes) = (self.sidecar.stopping(), self.network.peer_monitor.changes());
+        let Self { sidecar, host, network, router } = &self;
+        let (stop, mut changes) = (sidecar.stopping(), network.peer_monitor.changes());
         let (mut local, mut outranked_since_ms): (Option<LocalReplica>, Option<u64>) = (None, None);
-        let mut leaderless_since_ms = self.sidecar.env.clock.monotonic_ms();
+        let mut leaderless_since_ms = sidecar.env.clock.monotonic_ms();
         let mut decided_ms = leaderless_since_ms;
-        if let Some(store) = self.sidecar.store() {
-            self.network.peer_monitor.set_generation(store.generation());
+        if let Some(store) = sidecar.store() {
+            network.peer_monitor.set_generation(store.generation());
         }
         loop {
             changes.mark_unchanged();
-            if self.sidecar.is_refused() {
-                self.network.peer_monitor.set_fork(None);
+            if sidecar.is_refused() {
+                network.peer_monitor.set_fork(None);
                 return;
             }
-            let reports = peer_reports(&self.sidecar, &self.network);
-            let now_ms = self.sidecar.env.clock.monotonic_ms();
+            let reports = peer_reports(sidecar, network);
+            let now_ms = sidecar.env.clock.monotonic_ms();
             if let Some(local) = &mut local {
-                local.update(&self.sidecar, &self.network, self.router.cluster_view(), &reports);
+                local.update(sidecar, network, router.cluster_view(), &reports);
             }
             let own = local.as_ref().map(|local| local.fork);
             let has_leader = |fork: ForkStatus| fork.leads && own.is_none_or(|own| !own.has_priority_over(&fork));
@@ -120,14 +121,14 @@ impl MemoryManagement {
                 leaderless_since_ms = now_ms;
             }
             let situation = ElectionInput {
-                own: self.sidecar.name(),
-                listed: self.sidecar.listed_voters(),
+                own: sidecar.name(),
+                listed: sidecar.listed_voters(),
                 fork: own,
                 reports: &reports,
                 is_settled: now_ms >= leaderless_since_ms + limits::MEMORY_MANAGEMENT_SETTLE_MS,
                 has_waited: now_ms >= leaderless_since_ms + limits::MEMORY_MANAGEMENT_WAIT_MS,
             };
-            let peers_not_accepting = peers_not_accepting(&self.sidecar, &self.network);
+            let peers_not_accepting = peers_not_accepting(sidecar, network);
             // This process may run on a copy of a running member's data directory.
             let decision = match local.is_none() && !peers_not_accepting.is_empty() {
                 true => Decision::Wait(peers_not_accepting),
@@ -147,26 +148,22 @@ impl MemoryManagement {
                     }
                 }
                 Decision::Wait(missing) if local.is_none() => {
-                    self.sidecar.set_waiting(SidecarState::WaitingForMembers { missing })
+                    sidecar.set_waiting(SidecarState::WaitingForMembers { missing })
                 }
                 Decision::Wait(_) => {}
                 Decision::Form => {
-                    let (id, quorum) = (self.sidecar.env.random.next_u64(), quorum(&self.sidecar));
+                    let (id, quorum) = (sidecar.env.random.next_u64(), quorum(sidecar));
                     // Even empty data directories may follow a cluster whose promises still run.
                     let epoch =
                         LeaderEpoch { id, number: 1, quorum, lacks_majority: quorum > 0, ..LeaderEpoch::default() };
-                    let cluster_id =
-                        coterie_env::random::uuid_v7(&*self.sidecar.env.random, self.sidecar.env.clock.wall_ms());
-                    let machine = Machine::management_from(
-                        generation(&self.sidecar, &self.network),
-                        self.sidecar.env.clock.wall_ms(),
-                    );
+                    let cluster_id = coterie_env::random::uuid_v7(&*sidecar.env.random, sidecar.env.clock.wall_ms());
+                    let machine = Machine::management_from(generation(sidecar, network), sidecar.env.clock.wall_ms());
                     tracing::info!(cluster_id = format!("{cluster_id:032x}"), "in-memory management group formed");
                     local = self.lead(local, cluster_id, epoch, machine).await;
                 }
                 Decision::TakeOver => {
                     let Some(own @ ForkStatus { epoch, .. }) = own else { continue };
-                    let lacks_majority = epoch.lacks_majority || own.copies(&reports) < quorum(&self.sidecar) as usize;
+                    let lacks_majority = epoch.lacks_majority || own.copies(&reports) < quorum(sidecar) as usize;
                     tracing::info!(
                         number = epoch.number + 1,
                         "took over the in-memory management group from a lost leader"
@@ -178,16 +175,11 @@ impl MemoryManagement {
                 Decision::Restart
                     if now_ms < *outranked_since_ms.get_or_insert(now_ms) + limits::MEMORY_MANAGEMENT_SETTLE_MS => {}
                 Decision::Restart => {
-                    restart(
-                        &self.sidecar,
-                        &self.host,
-                        &self.router,
-                        "a fork of the cluster that was unreachable outranks this one",
-                    );
+                    restart(sidecar, host, router, "a fork of the cluster that was unreachable outranks this one");
                     return;
                 }
             }
-            self.network.peer_monitor.set_fork(local.as_ref().map(|local| to_wire(&local.fork)));
+            network.peer_monitor.set_fork(local.as_ref().map(|local| to_wire(&local.fork)));
             tokio::select! {
                 _ = changes.changed() => {}
                 () = tokio::time::sleep(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
@@ -274,10 +266,11 @@ impl MemoryManagement {
         mut fork: ForkStatus,
         initial_state: InitialState,
     ) -> Option<LocalReplica> {
+        let Self { sidecar, host, network, router } = self;
         let id = PartitionId::system();
         if let Some(LocalReplica { partition, view_updates, .. }) = former {
             drop(view_updates);
-            self.host.close_replica(&id, partition.clone()).await;
+            host.close_replica(&id, partition.clone()).await;
             // The log may have grown since the decision to follow.
             fork.is_heir = (1..=fork.epoch.predecessor_index).contains(&partition.last_memory_index());
         }
@@ -288,26 +281,19 @@ impl MemoryManagement {
             );
         }
         // Switch forks before anything acts on the new replica's state.
-        self.network.peers.fork().follow_epoch(fork.epoch);
+        network.peers.fork().follow_epoch(fork.epoch);
         let first =
             Configuration { epoch: fork.epoch.number, ..Configuration::initial(fork.epoch.id, leader, [leader]) };
         let registry = Arc::new(LocalRegistry { recorded: Mutex::new(first), leads: fork.leads });
-        let options = self.host.memory_options(&id, fork.epoch.id, registry.clone());
+        let options = host.memory_options(&id, fork.epoch.id, registry.clone());
         let min_in_sync = if fork.epoch.lacks_majority { 1 } else { fork.epoch.quorum.max(1) as usize };
         let partition = Partition::in_memory(MemoryOptions { initial_state, min_in_sync, ..options });
-        let partition =
-            replicas::start_serving(&self.sidecar, &self.host, &self.network, self.router.cluster_view(), partition)
-                .await?;
-        let tenure = fork.leads.then(|| Tenure::start(fork.epoch, self.sidecar.env.clock.monotonic_ms()));
+        let partition = replicas::start_serving(sidecar, host, network, router.cluster_view(), partition).await?;
+        let tenure = fork.leads.then(|| Tenure::start(fork.epoch, sidecar.env.clock.monotonic_ms()));
         let mut local = LocalReplica { partition, fork, registry, tenure, view_updates: None };
         // A member's own share of a majority counts from when it has a fork.
-        self.network.peer_monitor.set_fork(Some(to_wire(&fork)));
-        local.update(
-            &self.sidecar,
-            &self.network,
-            self.router.cluster_view(),
-            &peer_reports(&self.sidecar, &self.network),
-        );
+        network.peer_monitor.set_fork(Some(to_wire(&fork)));
+        local.update(sidecar, network, router.cluster_view(), &peer_reports(sidecar, network));
         Some(local)
     }
 }
@@ -382,17 +368,9 @@ impl LocalReplica {
             self.partition.configure(&recorded, &replicas);
             self.view_updates.get_or_insert_with(|| {
                 let (stop, founded) = (sidecar.stopping().child_token(), Some((self.fork.cluster_id, self.fork.epoch)));
-                sidecar.spawn(
-                    "management",
-                    update_view(
-                        sidecar.clone(),
-                        network.clone(),
-                        cluster_view.clone(),
-                        self.partition.clone(),
-                        founded,
-                        stop.clone(),
-                    ),
-                );
+                let (view, partition) = (cluster_view.clone(), self.partition.clone());
+                let updates = update_view(sidecar.clone(), network.clone(), view, partition, founded, stop.clone());
+                sidecar.spawn("management", updates);
                 stop.drop_guard()
             });
         }
