@@ -136,19 +136,13 @@ impl BackendNode {
     async fn serve_peers(&self) -> Result<(), Error> {
         let Inner { sidecar, tls, .. } = &*self.0;
         let (env, config) = (&sidecar.env, &sidecar.config);
-        if let Some(listen) = config.peer {
-            for listener in bind(env, "peers", &listen.sockets()).await? {
-                let serving = peer::serve(
-                    self.peer_service(),
-                    self.admin_service(),
-                    self.backup_service(),
-                    listener,
-                    tls.clone(),
-                );
-                let failing = sidecar.clone();
-                sidecar
-                    .spawn("peers", serving.unwrap_or_else(move |error| failing.fail(format!("serve peers: {error}"))));
-            }
+        let Some(listen) = config.peer else { return Ok(()) };
+
+        for listener in bind(env, "peers", &listen.sockets()).await? {
+            let serving =
+                peer::serve(self.peer_service(), self.admin_service(), self.backup_service(), listener, tls.clone());
+            let failing = sidecar.clone();
+            sidecar.spawn("peers", serving.unwrap_or_else(move |error| failing.fail(format!("serve peers: {error}"))));
         }
         Ok(())
     }

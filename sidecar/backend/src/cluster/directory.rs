@@ -13,7 +13,6 @@ use crate::transport::client::to_wire;
 
 /// Answers a sidecar that polls for the view. It gets only the changes if it has a view that this member has sent.
 pub(crate) fn serve(
-    cluster_view: &ClusterView,
     rules_lease: &RulesLease,
     sent_views: &SentViews,
     viewer: &Viewer,
@@ -25,7 +24,7 @@ pub(crate) fn serve(
         return Err(Status::unavailable("a client sidecar has only a part of the registry"));
     }
 
-    let mut response = peer::RegistryResponse { rules_valid_ms, ..without_registry(cluster_view, &view) };
+    let mut response = peer::RegistryResponse { rules_valid_ms, ..without_registry(&rules_lease.cluster_view, &view) };
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {

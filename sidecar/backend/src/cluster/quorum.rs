@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::parts::{LocalSidecar, PeerNetwork};
 use super::status::StatusCollector;
 use crate::base::state::SidecarState;
-use crate::routing::cluster_view::ClusterView;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -16,12 +14,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_BEFORE_LOGGING: u32 = 4;
 
 /// Logs each loss and return of a quorum once.
-pub(crate) async fn log_changes(
-    sidecar: Arc<LocalSidecar>,
-    network: Arc<PeerNetwork>,
-    cluster_view: ClusterView,
-    status: Arc<StatusCollector>,
-) {
+pub(crate) async fn log_changes(status: Arc<StatusCollector>) {
+    let StatusCollector { sidecar, network, cluster_view, .. } = &*status;
     let mut outage = Outage::default();
     let (mut peers, mut leaders) = (network.peer_monitor.changes(), cluster_view.subscribe_to_leaders());
     while *sidecar.state().borrow() == SidecarState::Running {

@@ -10,7 +10,7 @@ use coterie_replication::Partition;
 use tokio::time::timeout;
 
 use super::diagnosis::Diagnosis;
-use super::parts::{LocalSidecar, PeerNetwork, ReplicaHost};
+use super::parts::PeerNetwork;
 use super::status::StatusCollector;
 use super::tenancy::{RulesLease, Viewer};
 use super::{slow_parts, status};
@@ -78,13 +78,8 @@ impl StatusCollector {
 
 async fn ask_for_clients(network: &PeerNetwork) -> Option<Vec<peer::ClientSidecar>> {
     let mut member = network.peers.client(&network.peer_monitor.reporter()?).ok()?;
-    let response = timeout(
-        network.peers.with_round_trips(limits::STATUS_CALL_MS_MAX),
-        member.list_clients(peer::ListClientsRequest {}),
-    )
-    .await
-    .ok()?
-    .ok()?;
+    let call = member.list_clients(peer::ListClientsRequest {});
+    let response = timeout(network.peers.with_round_trips(limits::STATUS_CALL_MS_MAX), call).await.ok()?.ok()?;
     Some(response.into_inner().clients)
 }
 
@@ -107,14 +102,8 @@ pub(crate) fn clients(network: &PeerNetwork, rules_lease: &RulesLease, viewer: &
 }
 
 /// Answers `Peer.ListReplicas`.
-pub(crate) fn replicas(
-    sidecar: &LocalSidecar,
-    host: &ReplicaHost,
-    cluster_view: &ClusterView,
-    rules_lease: &RulesLease,
-    diagnosis: &Diagnosis,
-    viewer: &Viewer,
-) -> Vec<peer::ReplicaHealth> {
+pub(crate) fn replicas(rules_lease: &RulesLease, diagnosis: &Diagnosis, viewer: &Viewer) -> Vec<peer::ReplicaHealth> {
+    let RulesLease { sidecar, host, cluster_view, .. } = rules_lease;
     let Ok(view) = rules_lease.view_for(viewer) else { return Vec::new() };
     let is_shown = |id: &PartitionId| match viewer {
         Viewer::Member => true,

@@ -38,17 +38,13 @@ struct Subscription<'a> {
 }
 
 /// Follows one member after another, until this sidecar is refused.
-pub(crate) async fn run(
-    sidecar: Arc<LocalSidecar>,
-    network: Arc<PeerNetwork>,
-    cluster_view: ClusterView,
-    diagnosis: Arc<Diagnosis>,
-    registry_sync: RegistrySync,
-) {
+pub(crate) async fn run(registry_sync: RegistrySync, diagnosis: Arc<Diagnosis>) {
+    let RegistrySync { sidecar, network, router, .. } = &registry_sync;
+    let cluster_view = router.cluster_view();
     let mut subscription = Subscription {
-        sidecar: &sidecar,
-        network: &network,
-        cluster_view: &cluster_view,
+        sidecar,
+        network,
+        cluster_view,
         diagnosis: &diagnosis,
         registry_sync: &registry_sync,
         other_fork_since_ms: None,
@@ -75,7 +71,7 @@ pub(crate) async fn run(
         // The topology ends the other retries, so even the largest fleet does not wait long for it.
         let period = spread.period().min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
         if uninformed > Duration::from_millis(limits::REACHABLE_MS) + period {
-            set_report(&network, &cluster_view, None);
+            set_report(network, cluster_view, None);
             *diagnosis.findings() = peer::Diagnosis::default();
         }
         // The backoff grows with the outage, and is that of a round over all members.

@@ -74,11 +74,7 @@ fn follow_registry(node: &Inner) {
     };
 
     if sidecar.is_client() {
-        let view = router.cluster_view().clone();
-        node.spawn_until_stop(
-            "subscription",
-            subscription::run(sidecar.clone(), network.clone(), view, diagnosis.clone(), sync),
-        );
+        node.spawn_until_stop("subscription", subscription::run(sync, diagnosis.clone()));
     } else {
         sidecar.spawn("registry-sync", sync.poll_peers());
     }
@@ -96,9 +92,8 @@ fn start_common_duties(node: &Inner) {
         sidecar.spawn("duties", duties);
     }
 
-    let view = router.cluster_view().clone();
     node.spawn_until_stop("default-group", default_group::follow(sidecar.clone(), router.clone()));
-    node.spawn_until_stop("quorum", quorum::log_changes(sidecar.clone(), network.clone(), view, status.clone()));
+    node.spawn_until_stop("quorum", quorum::log_changes(status.clone()));
 }
 
 fn start_member_duties(node: &Inner) {

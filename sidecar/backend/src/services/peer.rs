@@ -526,14 +526,8 @@ impl Peer for PeerGate {
 
     async fn directory(&self, request: Request<peer::RegistryRequest>) -> RpcResult<peer::RegistryResponse> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
-        cluster::directory::serve(
-            service.router.cluster_view(),
-            &service.rules_lease,
-            &service.sent_views,
-            &viewer(&caller),
-            request.into_inner(),
-        )
-        .map(Response::new)
+        cluster::directory::serve(&service.rules_lease, &service.sent_views, &viewer(&caller), request.into_inner())
+            .map(Response::new)
     }
 
     type SubscribeStream = BoxStream<'static, Result<peer::Topology, Status>>;
@@ -557,15 +551,7 @@ impl Peer for PeerGate {
         request: Request<peer::ListReplicasRequest>,
     ) -> RpcResult<peer::ListReplicasResponse> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
-        Ok(Response::new(peer::ListReplicasResponse {
-            replicas: cluster::remote_status::replicas(
-                &service.sidecar,
-                &service.host,
-                service.router.cluster_view(),
-                &service.rules_lease,
-                &service.diagnosis,
-                &viewer(&caller),
-            ),
-        }))
+        let replicas = cluster::remote_status::replicas(&service.rules_lease, &service.diagnosis, &viewer(&caller));
+        Ok(Response::new(peer::ListReplicasResponse { replicas }))
     }
 }
