@@ -262,11 +262,13 @@ impl Admin for Service {
             true => self.status.collect_without_clients(),
             false => self.status.collect(),
         };
-        let records = self.router.cluster_view().view().ok();
-        let default_group = records.as_ref().and_then(|view| view.registry.default_group.clone());
+        let known = self.router.cluster_view().view().ok();
+        let awaits_restore = known.as_ref().map(|view| cluster::groups::awaited_restore(&self.sidecar, view).is_some());
+        let view = known.unwrap_or_default();
+
         let members = status.members.into_iter().map(|member| {
             let name = MemberName(member.name);
-            let record = records.as_ref().and_then(|view| view.registry.sidecar(&name));
+            let record = view.registry.sidecar(&name);
             admin::MemberStatus {
                 r#type: member.r#type,
                 address: member.address,
@@ -288,23 +290,15 @@ impl Admin for Service {
             reason: status.reason,
             partition_groups: status.partition_groups.into_iter().map(|group| self.group_state(group)).collect(),
             certificate_expires_s: self.sidecar.certificate_expires_s().unwrap_or_default(),
-            default_partition_group: default_group.unwrap_or_default().0,
-            machine_version: records.as_ref().map_or(0, |view| view.machine_version),
-            generation: records.as_ref().map_or(0, |view| view.registry.ended_generations),
-            timeline: records.as_ref().map_or(0, |view| Timeline::of(view.revision).0),
-            awaits_restore: records
-                .as_ref()
-                .map(|view| cluster::groups::awaited_restore(&self.sidecar, view).is_some()),
-            tenancies: records.as_ref().map(|view| tenancy::states(&view.registry)).unwrap_or_default(),
-            held_defaults: records
-                .as_ref()
-                .map(|view| tenancy::held_defaults(&view.registry, view.machine_version))
-                .unwrap_or_default(),
-            client_namespaces: records.as_ref().and_then(|view| tenancy::client_namespaces(&view.registry)),
-            open_partition_groups: records
-                .iter()
-                .flat_map(|view| view.registry.open_groups().map(|name| name.0.clone()))
-                .collect(),
+            default_partition_group: view.registry.default_group.clone().unwrap_or_default().0,
+            machine_version: view.machine_version,
+            generation: view.registry.ended_generations,
+            timeline: Timeline::of(view.revision).0,
+            awaits_restore,
+            tenancies: tenancy::states(&view.registry),
+            held_defaults: tenancy::held_defaults(&view.registry, view.machine_version),
+            client_namespaces: tenancy::client_namespaces(&view.registry),
+            open_partition_groups: view.registry.open_groups().map(|name| name.0.clone()).collect(),
             metrics_token: self.sidecar.metrics_token().unwrap_or_default().to_owned(),
             now_ms: self.sidecar.env.clock.wall_ms(),
             leading_applications: u32::try_from(self.presences.leader_count()).unwrap_or(u32::MAX),

@@ -103,7 +103,7 @@ struct FailureStreak {
 }
 
 /// The shards of one local member. It has at most one entry for each shard of the group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ShardLedger {
     member: MemberId,
     grants: BTreeMap<u32, Grant>,
@@ -126,20 +126,7 @@ pub(super) struct ShardLedger {
 impl ShardLedger {
     /// Creates an empty ledger. `first_cursor` is above 0, and far from the cursors of other members.
     pub(super) fn new(member: MemberId, first_cursor: u64) -> Self {
-        Self {
-            member,
-            grants: BTreeMap::new(),
-            changes: BTreeMap::new(),
-            timeouts: BTreeSet::new(),
-            owned_count: 0,
-            first_cursor,
-            cursor: first_cursor,
-            promised_until_ms: 0,
-            uncommitted: Vec::new(),
-            committed_count: 0,
-            streaks: BTreeMap::new(),
-            given_up: BTreeMap::new(),
-        }
+        Self { member, first_cursor, cursor: first_cursor, ..Self::default() }
     }
 
     /// Takes in a state that a shard has had at some time.
