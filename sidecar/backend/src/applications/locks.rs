@@ -37,13 +37,12 @@ use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
 use scopeguard::ScopeGuard;
 use tokio::sync::{Notify, Semaphore};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::entering::Turns;
 use self::orphans::Sweeps;
 pub use self::requesters::Requester;
 use self::requests::{TrackedRequest, TrackedRequests};
-use self::tokens::HolderWatch;
 use crate::applications::liveness::Liveness;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::{HeldClaim, Session, Sessions};
@@ -99,7 +98,8 @@ struct TokenState {
     /// A revision at which the partition had the token.
     revision: Revision,
     lease: Option<Arc<Lease>>,
-    watch: Option<HolderWatch>,
+    /// The task that watches a holder's token. Dropping it stops the task.
+    watch: Option<DropGuard>,
     /// Until when the lock is promised to its holder, in monotonic milliseconds.
     promised_until_ms: u64,
 }

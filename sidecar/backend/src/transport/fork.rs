@@ -1,6 +1,5 @@
 //! Keeps apart the sidecars of two management groups: the forks of an in-memory one, or a cluster and its re-creation.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -20,12 +19,6 @@ struct State {
     epoch_id: AtomicU64,
     folded_cluster_id: AtomicU64,
     sends_cluster_id: AtomicBool,
-}
-
-impl fmt::Debug for Fork {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Fork").field(&self.id()).finish()
-    }
 }
 
 impl Fork {

@@ -7,15 +7,10 @@ use coterie_core::command::{EventKind, LockEvent, LockRequestState, PrimitiveVie
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, Rejection, Revision};
 use coterie_mutants::{Mutant, is_on};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 use super::{LockGuard, Locks, TokenKey};
 use crate::routing::watch::{Watch, WatchUpdate};
-
-/// The task that watches a holder's token. Dropping it stops the task.
-pub(super) struct HolderWatch {
-    _stop: DropGuard,
-}
 
 impl Locks {
     /// Waits until a waiter is granted the lock. Fails if it leaves the queue, or may not watch it.
@@ -49,7 +44,7 @@ impl Locks {
         let mut tokens = self.tokens();
         let entry = tokens.get_mut(key).filter(|entry| entry.watch.is_none() && !is_on(Mutant::MissForcedRelease))?;
         let stop = self.0.stopping.child_token();
-        entry.watch = Some(HolderWatch { _stop: stop.clone().drop_guard() });
+        entry.watch = Some(stop.clone().drop_guard());
         drop(tokens);
 
         let answered = stop.child_token();

@@ -106,35 +106,25 @@ impl Router {
         deadline: Deadline,
     ) -> Result<GroupRead, Rejection> {
         let whole = || Query::Group(group.clone());
-        match selection {
-            MemberSelection::Leader => self.part(partition, group, GroupPart::Leader, kind, deadline).await,
-            MemberSelection::Outline => self.part(partition, group, GroupPart::Outline, kind, deadline).await,
+        let part = match selection {
+            MemberSelection::Leader => GroupPart::Leader,
+            MemberSelection::Outline => GroupPart::Outline,
             MemberSelection::Page(cursor) if self.has_group_pages() => {
-                self.page(partition, group, cursor, kind, deadline).await
+                return self.page(partition, group, cursor, kind, deadline).await;
             }
             MemberSelection::Page(_) | MemberSelection::All => {
-                self.first_page(partition, whole(), kind, deadline).await
+                return self.first_page(partition, whole(), kind, deadline).await;
             }
-        }
+        };
+
+        let query = if self.has_group_pages() { Query::GroupPart(group.clone(), part) } else { whole() };
+        let mut read = self.first_page(partition, query, kind, deadline).await?;
+        read.view.narrow_to(part);
+        Ok(read)
     }
 
     pub(super) fn has_group_pages(&self) -> bool {
         self.machine_version() >= version::GROUP_PAGES
-    }
-
-    async fn part(
-        &self,
-        partition: &PartitionId,
-        group: &GroupName,
-        part: GroupPart,
-        kind: ReadKind,
-        deadline: Deadline,
-    ) -> Result<GroupRead, Rejection> {
-        let group = group.clone();
-        let query = if self.has_group_pages() { Query::GroupPart(group, part) } else { Query::Group(group) };
-        let mut read = self.first_page(partition, query, kind, deadline).await?;
-        read.view.narrow_to(part);
-        Ok(read)
     }
 
     async fn page(

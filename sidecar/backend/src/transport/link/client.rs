@@ -48,10 +48,9 @@ pub enum CallError {
 }
 
 /// The client side of a link. Clones are the same link.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(in crate::transport) struct Link(Arc<Shared>);
 
-#[derive(Debug)]
 struct Shared {
     fork: Fork,
     /// The replies to messages count against it.
@@ -66,14 +65,12 @@ struct Shared {
 }
 
 /// A call or an append stream that awaits responses.
-#[derive(Debug)]
 struct PendingRequest {
     recipient: Recipient,
     /// A connection has taken its frame, so the peer may receive it.
     taken: bool,
 }
 
-#[derive(Debug)]
 enum Recipient {
     Call {
         answer: oneshot::Sender<Result<Body, CallError>>,
@@ -334,7 +331,6 @@ impl Link {
 }
 
 /// The registration of a pending call or append stream. Dropping it cancels that.
-#[derive(Debug)]
 struct PendingGuard {
     shared: Arc<Shared>,
     id: u64,
@@ -375,7 +371,6 @@ impl Drop for PendingGuard {
 }
 
 /// One append stream on a link. Dropping it closes it.
-#[derive(Debug)]
 pub(in crate::transport) struct AppendStream {
     entry: PendingGuard,
     answers: mpsc::UnboundedReceiver<Result<Bytes, String>>,
