@@ -25,7 +25,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::base::limits::BACKOFF_MS_MAX;
 use crate::base::rejections::invalid;
 use crate::routing::router::Router;
-use crate::transport::client::{Peers, rejection_of, to_wire};
+use crate::transport::client::{Peers, leader_of, rejection_of, to_wire};
 
 mod capacity;
 mod queue;
@@ -208,10 +208,8 @@ impl RateLimiters {
         match response.ok().and_then(|response| response.into_inner().result) {
             Some(PeerResult::Taken(is_taken)) => Ok(is_taken),
             Some(PeerResult::Failure(failure)) => Err(rejection_of(failure).into()),
-            Some(PeerResult::NotLeader(peer::NotLeader { leader })) if !leader.is_empty() => {
-                Err(ProposeError::NotLeader(Some(MemberName(leader))))
-            }
-            Some(PeerResult::NotLeader(_)) | None => Err(ProposeError::NotLeader(None)),
+            Some(PeerResult::NotLeader(elsewhere)) => Err(ProposeError::NotLeader(leader_of(elsewhere))),
+            None => Err(ProposeError::NotLeader(None)),
         }
     }
 

@@ -418,6 +418,11 @@ pub fn rejection_of(peer::Failure { code, message }: peer::Failure) -> Rejection
     Rejection::new(ErrorCode::from_label(&code).unwrap_or(ErrorCode::Internal), message)
 }
 
+/// Returns the leader that a peer names, if it knows one.
+pub(crate) fn leader_of(peer::NotLeader { leader }: peer::NotLeader) -> Option<MemberName> {
+    (!leader.is_empty()).then_some(MemberName(leader))
+}
+
 #[async_trait::async_trait]
 impl Transport for Peers {
     async fn send(

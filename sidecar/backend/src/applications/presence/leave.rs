@@ -63,10 +63,9 @@ impl Presences {
         let command = Command::Group { name: membership.group.clone(), op };
         let leave = router.write_until_done(&membership.partition, &command, &self.0.stopping);
 
-        let mut ended = membership.ended();
         let left = tokio::select! {
             left = leave => left,
-            _ = ended.wait_for(Option::is_some) => return,
+            () = membership.wait_end() => return,
         };
         match left {
             Some(Ok(_)) => membership.end(MembershipEnd::Left),

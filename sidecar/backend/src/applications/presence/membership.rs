@@ -387,20 +387,18 @@ impl Membership {
             .await;
         };
 
-        let mut ended = self.ended();
         tokio::select! {
             () = promises_ended => {}
-            _ = ended.wait_for(Option::is_some) => {}
+            () = self.wait_end() => {}
         }
     }
 
     /// Waits until the member stops leading in `term`.
     pub(super) async fn wait_term_over(&self, term: Term) {
         let mut group_state = self.reflector.watch_state();
-        let mut ended = self.ended();
         tokio::select! {
             _ = group_state.wait_for(|group_state| group_state.leader != Some(self.id) || group_state.term != term) => {}
-            _ = ended.wait_for(Option::is_some) => {}
+            () = self.wait_end() => {}
         }
     }
 

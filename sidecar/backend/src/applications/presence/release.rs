@@ -76,10 +76,9 @@ impl Presences {
     /// Proposes the release until it is committed or the membership has ended.
     async fn release_until_done(&self, membership: &Membership, term: Term) {
         let command = Command::Group { name: membership.group.clone(), op: GroupOp::Release(term) };
-        let mut ended = membership.ended();
         let released = tokio::select! {
             biased;
-            _ = ended.wait_for(Option::is_some) => return,
+            () = membership.wait_end() => return,
             released = self.0.router.write_until_done(&membership.partition, &command, &self.0.stopping) => released,
         };
 

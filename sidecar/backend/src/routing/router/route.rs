@@ -19,7 +19,7 @@ use crate::base::deadline::Deadline;
 use crate::base::limits;
 use crate::base::traces::{SpanHandle, SpanOutcome};
 use crate::transport::CallError;
-use crate::transport::client::{rejection_of, to_wire};
+use crate::transport::client::{leader_of, rejection_of, to_wire};
 
 /// The replica that an attempt goes to.
 pub(super) struct AttemptTarget<'a> {
@@ -308,7 +308,7 @@ impl Router {
                 }
                 Err(error) => AttemptResult::Unknown(error.to_string()),
             },
-            Some(peer::proposed::Result::NotLeader(elsewhere)) => not_leader_of(elsewhere),
+            Some(peer::proposed::Result::NotLeader(elsewhere)) => AttemptResult::NotLeader(leader_of(elsewhere)),
             Some(peer::proposed::Result::Failure(failure)) => failed(failure),
             None => no_result(),
         });
@@ -409,7 +409,9 @@ impl Router {
                 });
                 results.chain(std::iter::repeat_with(|| AttemptResult::NotLeader(None))).take(count).collect()
             }
-            Some(peer::query_response::Result::NotLeader(elsewhere)) => all(count, || not_leader_of(elsewhere.clone())),
+            Some(peer::query_response::Result::NotLeader(elsewhere)) => {
+                all(count, || AttemptResult::NotLeader(leader_of(elsewhere.clone())))
+            }
             Some(peer::query_response::Result::Failure(failure)) => {
                 all(count, || as_read_result(failed(failure.clone())))
             }
@@ -476,10 +478,6 @@ fn as_read_result<T>(result: AttemptResult<T>) -> AttemptResult<T> {
 
 fn failed<T>(failure: peer::Failure) -> AttemptResult<T> {
     rejected(rejection_of(failure))
-}
-
-fn not_leader_of<T>(elsewhere: peer::NotLeader) -> AttemptResult<T> {
-    AttemptResult::NotLeader(Some(elsewhere.leader).filter(|leader| !leader.is_empty()).map(MemberName))
 }
 
 #[cfg(test)]

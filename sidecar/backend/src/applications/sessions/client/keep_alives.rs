@@ -30,7 +30,7 @@ use super::{SessionStatus, Sessions};
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult, ReleaseAck};
 use crate::base::session_state::SessionState;
 use crate::transport::CallError;
-use crate::transport::client::to_wire;
+use crate::transport::client::{leader_of, to_wire};
 
 /// A batch of keep-alives with its results.
 struct KeepAliveResponse {
@@ -383,9 +383,7 @@ fn result_from_wire(
     match result {
         Some(Answer::Alive(_)) => KeepAliveResult::Alive(releases.into_iter().map(release).collect()),
         Some(Answer::Lost(_)) => KeepAliveResult::Lost,
-        Some(Answer::NotLeader(elsewhere)) => {
-            KeepAliveResult::NotLeader(Some(elsewhere.leader).filter(|leader| !leader.is_empty()).map(MemberName))
-        }
+        Some(Answer::NotLeader(elsewhere)) => KeepAliveResult::NotLeader(leader_of(elsewhere)),
         Some(Answer::Failure(_)) | None => KeepAliveResult::NotLeader(None),
     }
 }
