@@ -12,7 +12,6 @@ use coterie_proto::peer::PingRequest;
 use coterie_proto::peer::peer_client::PeerClient;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
-use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::base::limits;
@@ -116,8 +115,6 @@ impl Route {
         let can_relay = match timeout(limit, client.clone().ping(request)).await {
             Ok(Ok(response)) if response.get_ref().member == self.destination.member.0 => response.get_ref().can_relay,
             Ok(Ok(_)) => return PingResult::WrongMember,
-            // A release without the `Ping` call has still answered.
-            Ok(Err(status)) if status.code() == Code::Unimplemented => false,
             Ok(Err(_)) | Err(_) => return PingResult::Failed,
         };
 
