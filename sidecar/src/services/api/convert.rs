@@ -16,20 +16,6 @@ use crate::base::rejections::invalid;
 use crate::base::session_state::SessionState;
 use crate::routing::router::group_reads::GroupRead;
 
-/// How fresh the result of a read is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Freshness {
-    /// As of a moment between request and response.
-    Linearizable,
-    /// Linearizable, provided that clock rates are within their bound.
-    Leased,
-    /// The state of a replica that may lag.
-    Stale {
-        /// Milliseconds since the replica last heard from its leader.
-        stale_ms: u64,
-    },
-}
-
 /// Converts a requested replication.
 ///
 /// # Errors
@@ -55,8 +41,8 @@ pub fn replication(of: Replication) -> v1::Replication {
     v1::Replication { backups: Some(replicas.saturating_sub(1)), mode: mode.into() }
 }
 
-/// Converts a group.
-pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v1::Group {
+/// Converts a linearizable view of a group.
+pub fn group(view: &GroupView, partition_group: &str) -> v1::Group {
     let GroupView {
         name,
         term,
@@ -70,11 +56,6 @@ pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v
         suspensions,
         omits_members: _,
     } = view;
-    let (consistency, stale_ms) = match freshness {
-        Freshness::Linearizable => (v1::Consistency::Linearizable, 0),
-        Freshness::Leased => (v1::Consistency::Leased, 0),
-        Freshness::Stale { stale_ms } => (v1::Consistency::Stale, stale_ms),
-    };
     v1::Group {
         name: name.0.clone(),
         partition_group: partition_group.to_owned(),
@@ -91,8 +72,8 @@ pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v
         config_revision: config_revision.0,
         revision: revision.0,
         releasing: *releasing,
-        consistency: consistency.into(),
-        stale_ms,
+        consistency: v1::Consistency::Linearizable.into(),
+        stale_ms: 0,
         next_page: String::new(),
         continues: false,
     }
@@ -100,13 +81,14 @@ pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v
 
 /// Converts a group or one of its pages.
 pub fn group_page(read: &GroupRead, partition_group: &str, kind: ReadKind) -> v1::Group {
-    let freshness = match kind {
-        ReadKind::Linearizable => Freshness::Linearizable,
-        ReadKind::Leased => Freshness::Leased,
-        ReadKind::Stale => Freshness::Stale { stale_ms: read.stale_ms },
+    let (consistency, stale_ms) = match kind {
+        ReadKind::Linearizable => (v1::Consistency::Linearizable, 0),
+        ReadKind::Leased => (v1::Consistency::Leased, 0),
+        ReadKind::Stale => (v1::Consistency::Stale, read.stale_ms),
     };
     let next_page = read.next.map(|cursor| cursor.to_string()).unwrap_or_default();
-    v1::Group { next_page, continues: read.continues, ..group(&read.view, partition_group, freshness) }
+    let group = group(&read.view, partition_group);
+    v1::Group { consistency: consistency.into(), stale_ms, next_page, continues: read.continues, ..group }
 }
 
 /// Converts a member of a group that `leader` leads.
@@ -318,7 +300,7 @@ mod tests {
 
     #[test]
     fn s40_a_group_on_the_wire_says_who_leads_and_how_fresh_it_is() {
-        let wire = group(&view(), "data", Freshness::Stale { stale_ms: 40 });
+        let wire = group_page(&GroupRead::complete(view(), 40), "data", ReadKind::Stale);
         assert_eq!((wire.term, wire.leader, wire.stale_ms), (3, 7, 40));
         assert_eq!(wire.consistency(), v1::Consistency::Stale);
         assert!(wire.members[0].leader);

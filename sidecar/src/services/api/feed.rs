@@ -15,9 +15,8 @@ use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
-use super::convert::{self, Freshness};
 use super::fan_out::FanOut;
-use super::shard_feed;
+use super::{convert, shard_feed};
 use crate::applications::presence::state::position_of;
 use crate::applications::presence::{MembershipEnd, MembershipGuard, OwnedShards, SelfState};
 use crate::base::deadline::Deadline;
@@ -559,7 +558,7 @@ pub fn joined(backend: &Backend, membership: &MembershipGuard, view: &GroupView)
     };
     v1::JoinResponse {
         member: own.map(|member| convert::member(member, view.leader)),
-        group: Some(convert::group(view, partition_group, Freshness::Linearizable)),
+        group: Some(convert::group(view, partition_group)),
         ttl_ms,
     }
 }

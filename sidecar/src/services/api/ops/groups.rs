@@ -18,7 +18,7 @@ use crate::routing::location::PrimitiveLocation;
 use crate::routing::router::group_reads::{GroupRead, MemberSelection, PageCursor};
 use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::ParsedMetadata;
-use crate::services::api::convert::{self, Freshness};
+use crate::services::api::convert;
 use crate::services::api::feed::{self, EventOrder, GroupFeed, ViewKind};
 use crate::services::api::watch_permit::WatchPermit;
 
@@ -440,7 +440,7 @@ pub(super) fn member_gone(member: u64, group: &str) -> Rejection {
 
 fn group_of(reply: Reply, location: &PrimitiveLocation) -> Result<v1::Group> {
     let Reply::Group(view) = reply else { return Err(unexpected_reply()) };
-    let group = convert::group(&view, location.partition.group.as_str(), Freshness::Linearizable);
+    let group = convert::group(&view, location.partition.group.as_str());
     Ok(match view.omits_members {
         true => v1::Group { members: Vec::new(), next_page: FIRST_PAGE.to_owned(), ..group },
         false => group,

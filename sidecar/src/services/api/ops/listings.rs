@@ -11,7 +11,7 @@ use super::{OperationClass, Ops, Result, page_limit, unexpected_reply};
 use crate::base::rejections::invalid;
 use crate::routing::router::listing::ALL_GROUPS;
 use crate::services::api::call::ParsedMetadata;
-use crate::services::api::convert::{self, Freshness};
+use crate::services::api::convert;
 
 /// The fields that all listings share.
 struct ListRequest {
@@ -29,7 +29,7 @@ impl Ops {
         let kind = if paged { ListKind::PagedGroups } else { ListKind::Groups };
         let request = ListRequest { kind, partition_group, prefix, after, limit };
         let page = self.list_page("list", call, request, |partition_group, item| {
-            let group = |view| convert::group(&view, &partition_group, Freshness::Linearizable);
+            let group = |view| convert::group(&view, &partition_group);
             match item {
                 ListItem::Group(view) => Some(group(view)),
                 ListItem::LargeGroup(view) => Some(v1::Group { next_page: FIRST_PAGE.to_owned(), ..group(view) }),
