@@ -338,18 +338,9 @@ pub fn gone() -> v1::GroupEvent {
     without_position(v1::group_event::Kind::Deleted(v1::Deleted {}))
 }
 
-/// Returns the watch of one membership, which holds `permit` until it is dropped.
-pub fn self_events(
-    backend: &Backend,
-    states: impl Stream<Item = SelfState> + Send + 'static,
-    permit: WatchPermit,
-) -> BoxStream<'static, v1::GroupEvent> {
-    let clock = backend.env.clock.clone();
-    let events = states.map(move |state| {
-        let _held = &permit;
-        without_position(v1::group_event::Kind::SelfState(convert::self_state(&state, clock.monotonic_ms())))
-    });
-    events.take_until(backend.stopping.clone().cancelled_owned()).boxed()
+/// Returns the message with which the watch of one membership reports its state as of `now_ms`.
+pub fn self_event(state: &SelfState, now_ms: u64) -> v1::GroupEvent {
+    without_position(v1::group_event::Kind::SelfState(convert::self_state(state, now_ms)))
 }
 
 fn without_position(kind: v1::group_event::Kind) -> v1::GroupEvent {

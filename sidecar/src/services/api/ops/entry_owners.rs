@@ -24,11 +24,8 @@ impl Ops {
             })?;
             let presence = self.inner.entry_owners.enter(&request.owner)?;
 
-            let messages = stream::iter([v1::KeepEphemeralResponse {}]).chain(stream::pending()).map(move |message| {
-                let _presence = &presence;
-                message
-            });
-            Ok(self.stream_with_permit(messages, permit))
+            let messages = stream::iter([v1::KeepEphemeralResponse {}]).chain(stream::pending());
+            Ok(self.stream_with_permit(messages, (presence, permit)))
         })
         .await
     }

@@ -215,7 +215,9 @@ impl Ops {
             if request.member != 0 {
                 let (address, member) = (location.group_address(), MemberId(request.member));
                 let states = self.backend().presences.watch_member(&address, member)?;
-                return Ok(feed::self_events(self.backend(), states, permit));
+                let clock = self.backend().env.clock.clone();
+                let events = states.map(move |state| feed::self_event(&state, clock.monotonic_ms()));
+                return Ok(self.stream_with_permit(events, permit));
             }
             let selection = match (request.brief, request.paged) {
                 (true, _) => MemberSelection::Leader,
