@@ -91,16 +91,8 @@ enum Progress {
     WatchMessages { messages: Option<Vec<WatchMessage>>, watching: ActiveWatch },
     /// A task was accepted, and its producer may wait for the result.
     TaskSubmitted { id: u64, submitted: SubmittedTask, bytes: usize },
-    /// An operation completed that waited for another application, outside the window.
+    /// An operation completed outside the window: a started watch, or one that waited for another application.
     WaitCompleted { id: u64, response: Response },
-    /// A started watch has ended.
-    WatchEnded { id: u64 },
-}
-
-impl From<Vec<CompletedOperation>> for Progress {
-    fn from(done: Vec<CompletedOperation>) -> Self {
-        Self::BatchCompleted(done)
-    }
 }
 
 /// A running watch of a stream.
@@ -390,10 +382,6 @@ impl OperationStream {
             }
             Progress::TaskSubmitted { id, submitted, bytes } => self.handle_submitted(id, bytes, submitted),
             Progress::WaitCompleted { id, response } => self.complete_outside_window(id, response),
-            Progress::WatchEnded { id } => {
-                self.cancels.remove(&id);
-                self.push_result(id, Response::Ended(v1::Ended {}));
-            }
         }
     }
 
@@ -521,7 +509,9 @@ async fn next_event(mut watching: ActiveWatch) -> Progress {
         message = watching.events.next() => message,
         _ = &mut watching.cancelled => None,
     };
-    let Some(first) = first else { return Progress::WatchEnded { id: watching.id } };
+    let Some(first) = first else {
+        return Progress::WaitCompleted { id: watching.id, response: Response::Ended(v1::Ended {}) };
+    };
 
     let (mut bytes, mut messages) = (first.bytes(), vec![first]);
     while messages.len() < EVENTS_AT_ONCE

@@ -18,6 +18,7 @@ use coterie_replication::ReadKind;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::time::Instant;
 
+use super::Progress;
 use super::encoding::{failure, response};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{PARTITION_BATCH_BYTES_MAX, PARTITION_BATCH_MAX};
@@ -227,12 +228,9 @@ impl PendingBatches {
     }
 
     /// Takes all batches, and returns a future for each that sends it.
-    pub(super) fn dispatch<T: From<Vec<CompletedOperation>> + 'static>(
-        &mut self,
-        ops: &Ops,
-    ) -> Vec<BoxFuture<'static, T>> {
-        let writes = self.writes.drain(..).map(|batch| write(ops.clone(), batch).map(T::from).boxed());
-        let reads = self.reads.drain(..).map(|batch| read(ops.clone(), batch).map(T::from).boxed());
+    pub(super) fn dispatch(&mut self, ops: &Ops) -> Vec<BoxFuture<'static, Progress>> {
+        let writes = self.writes.drain(..).map(|batch| write(ops.clone(), batch).map(Progress::BatchCompleted).boxed());
+        let reads = self.reads.drain(..).map(|batch| read(ops.clone(), batch).map(Progress::BatchCompleted).boxed());
         writes.chain(reads).collect()
     }
 }
