@@ -39,11 +39,10 @@ const MESSAGE_BYTES_MAX: usize = VALUE_BYTES_MAX + 8 * 1024;
 pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
     let (reporter, health) = tonic_health::server::health_reporter();
     report_health(ops, reporter);
-    let services = Services { ops: ops.clone() };
     let streams = ops.clone();
     let operations = axum::routing::post(move |request| std::future::ready(operations(streams, request)));
     let router = router.route(&format!("/{}/Stream", v1::operations_server::SERVICE_NAME), operations);
-    let cluster = ClusterInfoServer::new(services).max_decoding_message_size(REQUEST_BYTES_MAX);
+    let cluster = ClusterInfoServer::new(ops.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
     let router = PRIMITIVE_SERVICES.iter().fold(router, |router, service| service.add_to(router, ops.clone()));
     Routes::from(reflection::add(router)).add_service(cluster).add_service(health).into_axum_router()
 }
@@ -67,11 +66,6 @@ fn report_health(ops: &Ops, reporter: HealthReporter) {
         }
     };
     ops.backend().env.spawn.spawn("api-health", Box::pin(task));
-}
-
-#[derive(Clone)]
-struct Services {
-    ops: Ops,
 }
 
 /// A unary or a streaming [`Method`], served by an operation of [`Ops`].
@@ -205,9 +199,9 @@ fn operations(ops: Ops, request: axum::extract::Request) -> axum::response::Resp
 }
 
 #[tonic::async_trait]
-impl ClusterInfo for Services {
+impl ClusterInfo for Ops {
     async fn status(&self, _: Request<v1::StatusRequest>) -> RpcResult<v1::StatusResponse> {
-        Ok(Response::new(self.ops.status().await))
+        Ok(Response::new(Ops::status(self).await))
     }
 }
 
