@@ -21,11 +21,9 @@ pub(super) static ROUTES: &[Route] = &[
         .json_body("CreateReplicated", &["replication"]),
     Route::new("DELETE", "/v1/maps/{map}", "dropMap", "Maps.Drop", unary!(drop_map, decode_drop))
         .confirm("map")
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
+        .fenced(),
     Route::new("GET", "/v1/maps/{map}/entries", "listEntries", "Maps.List", unary!(list_entries, decode_list))
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
+        .fenced(),
     PUT_ENTRY,
     GET_ENTRY,
     GET_FENCED,
@@ -42,33 +40,28 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("POST", "/v1/maps/{map}/entry/take", "takePermits", "Maps.TakePermits", unary!(take_permits, decode_take))
         .json_body("Nothing", &[])
         .nonzero(&["permits"])
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
+        .fenced(),
     Route::new("GET", "/v1/maps/{map}/entry/wait", "waitForNumber", "Maps.WaitForNumber", unary!(wait_for_number)),
     Route::new("POST", "/v1/maps/{map}/transaction", "transact", "Maps.Transact", unary!(transact, decode_transact))
         .json_body("Transaction", &["conditions", "changes"])
         .skip(&["fence", "owner"])
         .extra_parameters(FENCE),
     Route::new("GET", "/v1/maps/{map}/watch", "watchMap", "Maps.Watch", streaming!(watch_map, decode_watch))
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
+        .fenced(),
 ];
 
 const PUT_ENTRY: Route =
     Route::new("PUT", "/v1/maps/{map}/entries/{key}", "putEntry", "Maps.Put", unary!(put_entry, decode_put))
         .raw_body("value")
-        .skip(&["fence"])
-        .extra_parameters(FENCE);
+        .fenced();
 
-const GET_ENTRY: Route = Route::new("GET", "/v1/maps/{map}/entries/{key}", "getEntry", "Maps.Get", custom!(get_entry))
-    .skip(&["fence"])
-    .extra_parameters(FENCE);
+const GET_ENTRY: Route =
+    Route::new("GET", "/v1/maps/{map}/entries/{key}", "getEntry", "Maps.Get", custom!(get_entry)).fenced();
 
 const GET_FENCED: Route =
     Route::new("POST", "/v1/maps/{map}/entries/{key}/get", "getFenced", "Maps.GetFenced", custom!(get_fenced))
         .json_body("Nothing", &[])
-        .skip(&["fence"])
-        .extra_parameters(FENCE);
+        .fenced();
 
 const DELETE_ENTRY: Route = Route::new(
     "DELETE",
@@ -84,14 +77,19 @@ const TOUCH_ENTRY: Route =
     Route::new("POST", "/v1/maps/{map}/entries/{key}/touch", "touchEntry", "Maps.Touch", unary!(touch, decode_touch))
         .upkeep()
         .json_body("Nothing", &[])
-        .skip(&["fence"])
-        .extra_parameters(FENCE);
+        .fenced();
 
 const ADD_TO_ENTRY: Route =
     Route::new("POST", "/v1/maps/{map}/entries/{key}/add", "addToEntry", "Maps.Add", unary!(add, decode_add))
         .json_body("Nothing", &[])
-        .skip(&["fence"])
-        .extra_parameters(FENCE);
+        .fenced();
+
+impl Route {
+    /// Takes the field `fence` from the query, in the forms that [`FENCE`] describes.
+    const fn fenced(self) -> Self {
+        self.skip(&["fence"]).extra_parameters(FENCE)
+    }
+}
 
 const FENCE: &[Parameter] = &[
     Parameter {

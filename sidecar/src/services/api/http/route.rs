@@ -192,14 +192,7 @@ impl Route {
     pub(super) const fn renewal(self) -> Self {
         Self { class: OperationClass::Renewal, ..self }
     }
-}
 
-/// Returns the characters of a field's name as a query parameter.
-pub fn query_name(field: &str) -> impl Iterator<Item = char> {
-    field.chars().map(|letter| if letter == '_' { '-' } else { letter })
-}
-
-impl Route {
     /// Returns what may happen to its stream if that is not read. Only a watch holds no claim.
     pub(super) fn on_stall(&self) -> OnStall {
         match self.rpc {
@@ -208,4 +201,9 @@ impl Route {
             _ => OnStall::Keep,
         }
     }
+}
+
+/// Returns the characters of a field's name as a query parameter.
+pub fn query_name(field: &str) -> impl Iterator<Item = char> {
+    field.chars().map(|letter| if letter == '_' { '-' } else { letter })
 }
