@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use heck::{ToShoutySnakeCase as _, ToSnakeCase as _, ToUpperCamelCase as _};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
@@ -33,7 +34,7 @@ fn reachable<'a>(file: &'a FileDescriptorProto, mut pending: Vec<&'a str>) -> BT
 
 /// Returns a constant with the words of an enum, indexed by number: `SESSION_STATE_LIVE` becomes `live`.
 fn enum_words(descriptor: &EnumDescriptorProto) -> String {
-    let constant = snake_case(descriptor.name()).to_uppercase();
+    let constant = descriptor.name().to_shouty_snake_case();
     let words = descriptor.value.iter().zip(0..).map(|(value, number)| {
         assert_eq!(value.number(), number, "number the values of {} from 0, without gaps", descriptor.name());
         value.name().trim_start_matches(&format!("{constant}_")).to_lowercase()
@@ -50,7 +51,7 @@ fn message_impl(message: &DescriptorProto, in_request: bool) -> String {
     let (mut values, mut slots, mut variants) = (String::new(), String::new(), String::new());
     let mut oneof_impl = String::new();
     for (index, field) in message.field.iter().enumerate() {
-        let words = (field.r#type() == Type::Enum).then(|| snake_case(short_name(field.type_name())).to_uppercase());
+        let words = (field.r#type() == Type::Enum).then(|| short_name(field.type_name()).to_shouty_snake_case());
         let value = |reference: &str| match &words {
             Some(words) => format!("enum_value({reference}, {words})"),
             None => format!("ToValue::to_value({reference})"),
@@ -58,7 +59,7 @@ fn message_impl(message: &DescriptorProto, in_request: bool) -> String {
         // A field marked `optional` is in a synthetic oneof of its own, and is an `Option` in Rust.
         if field.oneof_index.is_some() && !field.proto3_optional() {
             let [oneof] = &message.oneof_decl[..] else { panic!("give {name} one oneof and no optional field") };
-            let (module, oneof) = (snake_case(name), oneof.name());
+            let (module, oneof) = (name.to_snake_case(), oneof.name());
             let variant = format!("v1::{module}::{}::{}", camel_case(oneof), camel_case(field.name()));
             variants += &format!("{variant}(value) => ({:?}, {}),\n", field.name(), value("value"));
             oneof_impl = format!(
@@ -88,23 +89,12 @@ fn message_impl(message: &DescriptorProto, in_request: bool) -> String {
 }
 
 /// Returns `Group` for `.coterie.v1.Group`.
-fn short_name(type_name: &str) -> &str {
+pub(crate) fn short_name(type_name: &str) -> &str {
     type_name.rsplit('.').next().unwrap_or_default()
-}
-
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !snake.is_empty() {
-            snake.push('_');
-        }
-        snake.push(letter.to_ascii_lowercase());
-    }
-    snake
 }
 
 /// Returns prost's name for a oneof or one of its variants.
 fn camel_case(name: &str) -> String {
-    let camel: String = name.split('_').map(|word| word[..1].to_uppercase() + &word[1..]).collect();
+    let camel = name.to_upper_camel_case();
     if camel == "Self" { camel + "_" } else { camel }
 }
