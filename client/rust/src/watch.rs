@@ -47,22 +47,22 @@ impl Group {
 
     /// Listens for members that join after this call.
     pub fn on_join(&self) -> Listener<MemberInfo> {
-        Listener::joins(self.watch())
+        Listener::new(self.watch(), report_joins)
     }
 
     /// Listens for members that leave or fail after this call.
     pub fn on_leave(&self) -> Listener<Left> {
-        Listener::leaves(self.watch())
+        Listener::new(self.watch(), report_leaves)
     }
 
     /// Listens for new terms, starting with the current one. Terms arrive in increasing order.
     pub fn on_term(&self) -> Listener<Term> {
-        Listener::terms(self.watch_part(GroupPart::Election, String::new()))
+        Listener::new(self.watch_part(GroupPart::Election, String::new()), report_terms)
     }
 
     /// Listens for elected leaders in the order of their terms, starting with the current leader.
     pub fn on_election(&self) -> Listener<Elected> {
-        Listener::elections(self.watch_part(GroupPart::Election, String::new()))
+        Listener::new(self.watch_part(GroupPart::Election, String::new()), report_elections)
     }
 }
 
@@ -214,81 +214,69 @@ impl<T: Unpin> Stream for Listener<T> {
     }
 }
 
-impl Listener<MemberInfo> {
-    pub(crate) fn joins(watch: Watch) -> Self {
-        Self::new(watch, |reported, kind, ready| match kind {
-            EventKind::Snapshot(info) => reported.members = ids(&info),
-            EventKind::Resync(info) => {
-                let current = ids(&info);
-                ready.extend(info.members.into_iter().filter(|member| !reported.members.contains(&member.id)));
-                reported.members = current;
-            }
-            EventKind::Joined(member) if reported.members.insert(member.id) => ready.push_back(member),
-            EventKind::Left { member, .. } => {
-                reported.members.remove(&member);
-            }
-            _ => {}
-        })
+fn report_joins(reported: &mut ReportedState, kind: EventKind, ready: &mut VecDeque<MemberInfo>) {
+    match kind {
+        EventKind::Snapshot(info) => reported.members = ids(&info),
+        EventKind::Resync(info) => {
+            let current = ids(&info);
+            ready.extend(info.members.into_iter().filter(|member| !reported.members.contains(&member.id)));
+            reported.members = current;
+        }
+        EventKind::Joined(member) if reported.members.insert(member.id) => ready.push_back(member),
+        EventKind::Left { member, .. } => {
+            reported.members.remove(&member);
+        }
+        _ => {}
     }
 }
 
-impl Listener<Left> {
-    pub(crate) fn leaves(watch: Watch) -> Self {
-        Self::new(watch, |reported, kind, ready| match kind {
-            EventKind::Snapshot(info) => reported.members = ids(&info),
-            EventKind::Resync(info) => {
-                let current = ids(&info);
-                let missed = || LeaveReason::Other("resync".to_owned());
-                ready.extend(reported.members.difference(&current).map(|&member| Left { member, reason: missed() }));
-                reported.members = current;
-            }
-            EventKind::Joined(member) => {
-                reported.members.insert(member.id);
-            }
-            EventKind::Left { member, reason } => {
-                reported.members.remove(&member);
-                ready.push_back(Left { member, reason });
-            }
-            _ => {}
-        })
+fn report_leaves(reported: &mut ReportedState, kind: EventKind, ready: &mut VecDeque<Left>) {
+    match kind {
+        EventKind::Snapshot(info) => reported.members = ids(&info),
+        EventKind::Resync(info) => {
+            let current = ids(&info);
+            let missed = || LeaveReason::Other("resync".to_owned());
+            ready.extend(reported.members.difference(&current).map(|&member| Left { member, reason: missed() }));
+            reported.members = current;
+        }
+        EventKind::Joined(member) => {
+            reported.members.insert(member.id);
+        }
+        EventKind::Left { member, reason } => {
+            reported.members.remove(&member);
+            ready.push_back(Left { member, reason });
+        }
+        _ => {}
     }
 }
 
-impl Listener<Term> {
-    pub(crate) fn terms(watch: Watch) -> Self {
-        Self::new(watch, |reported, kind, ready| {
-            let term = match kind {
-                EventKind::Snapshot(info) | EventKind::Resync(info) => {
-                    reported.reset_if_recreated(info.term);
-                    info.term
-                }
-                EventKind::Term(term) => term,
-                _ => return,
-            };
-            if term > reported.term {
-                reported.term = term;
-                ready.push_back(term);
-            }
-        })
+fn report_terms(reported: &mut ReportedState, kind: EventKind, ready: &mut VecDeque<Term>) {
+    let term = match kind {
+        EventKind::Snapshot(info) | EventKind::Resync(info) => {
+            reported.reset_if_recreated(info.term);
+            info.term
+        }
+        EventKind::Term(term) => term,
+        _ => return,
+    };
+    if term > reported.term {
+        reported.term = term;
+        ready.push_back(term);
     }
 }
 
-impl Listener<Elected> {
-    pub(crate) fn elections(watch: Watch) -> Self {
-        Self::new(watch, |reported, kind, ready| {
-            let elected = match kind {
-                EventKind::Snapshot(info) | EventKind::Resync(info) => {
-                    reported.reset_if_recreated(info.term);
-                    info.leader.map(|leader| Elected { term: info.term, leader })
-                }
-                EventKind::Elected { term, leader } => Some(Elected { term, leader }),
-                _ => None,
-            };
-            if let Some(elected) = elected.filter(|elected| elected.term > reported.elected) {
-                reported.elected = elected.term;
-                ready.push_back(elected);
-            }
-        })
+fn report_elections(reported: &mut ReportedState, kind: EventKind, ready: &mut VecDeque<Elected>) {
+    let elected = match kind {
+        EventKind::Snapshot(info) | EventKind::Resync(info) => {
+            reported.reset_if_recreated(info.term);
+            info.leader.map(|leader| Elected { term: info.term, leader })
+        }
+        EventKind::Elected { term, leader } => Some(Elected { term, leader }),
+        _ => None,
+    };
+    if let Some(elected) = elected.filter(|elected| elected.term > reported.elected) {
+        reported.elected = elected.term;
+        ready.push_back(elected);
     }
 }
 
@@ -301,14 +289,18 @@ mod tests {
     use super::*;
 
     /// Returns what a listener reports for these events.
-    async fn reported_items<T: Unpin>(kinds: &[EventKind], listen: impl FnOnce(Watch) -> Listener<T>) -> Vec<T> {
+    async fn reported_items<T: Unpin>(
+        kinds: &[EventKind],
+        filter: fn(&mut ReportedState, EventKind, &mut VecDeque<T>),
+    ) -> Vec<T> {
         let (sender, events) = tokio::sync::mpsc::channel(64);
         for kind in kinds {
             let event = Event { id: String::new(), revision: 0, kind: kind.clone() };
             sender.send(Ok(event)).await.expect("the listener has the other end");
         }
         drop(sender);
-        let mut listener = listen(Watch { events, _task: AbortOnDropHandle::new(tokio::spawn(async {})) });
+        let watch = Watch { events, _task: AbortOnDropHandle::new(tokio::spawn(async {})) };
+        let mut listener = Listener::new(watch, filter);
         let mut reported_items = Vec::new();
         while let Some(Ok(next)) = listener.next().await {
             reported_items.push(next);
@@ -324,7 +316,7 @@ mod tests {
         let elected = |term, leader| Elected { term: Term(term), leader: MemberId(leader) };
         let election = |term, leader| EventKind::Elected { term: Term(term), leader: MemberId(leader) };
         let kinds = [EventKind::Term(Term(9)), election(9, 7), resync, EventKind::Term(Term(2)), election(2, 5)];
-        assert_eq!(reported_items(&kinds, Listener::elections).await, [elected(9, 7), elected(1, 4), elected(2, 5)]);
-        assert_eq!(reported_items(&kinds, Listener::terms).await, [Term(9), Term(1), Term(2)]);
+        assert_eq!(reported_items(&kinds, report_elections).await, [elected(9, 7), elected(1, 4), elected(2, 5)]);
+        assert_eq!(reported_items(&kinds, report_terms).await, [Term(9), Term(1), Term(2)]);
     }
 }
