@@ -251,8 +251,7 @@ impl Queue {
         tag: Option<Uuid>,
     ) -> Result<Streaming<v1::ConsumeResponse>, Error> {
         if !(1..=CREDIT_MAX).contains(&credit) {
-            let message = format!("credit: is {credit}; choose 1 to {CREDIT_MAX}");
-            return Err(Error::rejected("invalid_argument", message));
+            return Err(Error::invalid("credit", format_args!("is {credit}; choose 1 to {CREDIT_MAX}")));
         }
         let (group, partition_group, queue) = self.address();
         let member = member.map_or(0, |member| member.0);

@@ -211,13 +211,9 @@ impl WatchSource for LeaseWatch {
     }
 
     fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<PresenceEvent>, Error> {
-        Ok(Some(match event.kind {
-            Some(Change::SelfState(state)) => PresenceEvent::SelfState(state),
-            Some(Change::Left(left)) if left.member == self.member.0 => PresenceEvent::Ended,
-            Some(Change::Deleted(_)) => PresenceEvent::Ended,
-            Some(Change::Joined(_) | Change::Updated(_) | Change::Left(_)) | None => PresenceEvent::Irrelevant,
-            Some(_) => PresenceEvent::Changed,
-        }))
+        // The watch of one membership carries nothing but its states.
+        let Some(Change::SelfState(state)) = event.kind else { return Ok(None) };
+        Ok(Some(PresenceEvent::SelfState(state)))
     }
 
     fn role(_: &PresenceEvent) -> EventRole<'_> {
