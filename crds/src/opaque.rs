@@ -17,10 +17,6 @@ impl JsonSchema for PodTemplate {
         "PodTemplate".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let container = json_schema!({
             "type": "object",
@@ -88,10 +84,6 @@ impl JsonSchema for ClaimTemplate {
         "ClaimTemplate".into()
     }
 
-    fn inline_schema() -> bool {
-        true
-    }
-
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "type": "object",
@@ -122,10 +114,6 @@ pub struct Amounts(pub serde_json::Map<String, Value>);
 impl JsonSchema for Amounts {
     fn schema_name() -> Cow<'static, str> {
         "Amounts".into()
-    }
-
-    fn inline_schema() -> bool {
-        true
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {

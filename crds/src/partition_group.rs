@@ -254,7 +254,7 @@ pub struct PartitionGroupStatus {
     pub data_losses: i64,
     /// The partitions, by number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "partitions")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["partition"]))]
     pub partitions: Vec<Partition>,
     /// The namespaces for which the members have recorded this group as the default. New pods of a namespace with
     /// `default: true` wait for this.
@@ -268,17 +268,6 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "opaque::conditions")]
     pub conditions: Vec<Condition>,
-}
-
-fn partitions(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
-    let item = <Partition as JsonSchema>::json_schema(generator);
-    schemars::json_schema!({
-        "type": "array",
-        "description": "The partitions, by number.",
-        "items": item,
-        "x-kubernetes-list-type": "map",
-        "x-kubernetes-list-map-keys": ["partition"],
-    })
 }
 
 /// One partition.

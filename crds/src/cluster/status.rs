@@ -12,7 +12,7 @@ use crate::reason::Reason;
 use crate::upgrade::{OutdatedClients, SidecarStatus};
 
 /// The IDs that the operator leaves to the platform, which refuses pods with 65532: User or UserAndFsGroup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, schemars::JsonSchema, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
 pub enum AssignedIds {
     /// `runAsUser` and `runAsGroup`.
     User,
@@ -88,7 +88,7 @@ pub struct ClusterStatus {
     pub restore: Option<RestoreStatus>,
     /// The members, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "members")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub members: Vec<Member>,
     /// The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
     /// CertificatesExpiring, Warning, PodsNotInjected, ClientsNotReady, EvictionsBlocked, Upgraded and Hibernated. With
@@ -96,17 +96,6 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "opaque::conditions")]
     pub conditions: Vec<Condition>,
-}
-
-fn members(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
-    let item = <Member as JsonSchema>::json_schema(generator);
-    schemars::json_schema!({
-        "type": "array",
-        "description": "The members, by name.",
-        "items": item,
-        "x-kubernetes-list-type": "map",
-        "x-kubernetes-list-map-keys": ["name"],
-    })
 }
 
 /// One member.
