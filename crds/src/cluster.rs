@@ -438,6 +438,7 @@ pub struct Security {
 }
 
 mod defaults {
+    use serde::de::DeserializeOwned;
     use serde_json::json;
 
     use super::{Profile, Resources, Security, Sidecar, Storage};
@@ -473,42 +474,32 @@ mod defaults {
         amounts(&[("memory", "512Mi")])
     }
 
+    /// Returns what a spec gets that leaves out every field.
+    fn of_empty_object<T: DeserializeOwned>() -> T {
+        serde_json::from_value(json!({})).expect("every field has a default")
+    }
+
     impl Default for Resources {
         fn default() -> Self {
-            Self { requests: requests(), limits: limits() }
+            of_empty_object()
         }
     }
 
     impl Default for Security {
         fn default() -> Self {
-            Self {
-                certificate_minutes: certificate_minutes(),
-                network_policy: false,
-                strict_network_policy: None,
-                api_token_secret: None,
-            }
+            of_empty_object()
         }
     }
 
     impl Default for Sidecar {
         fn default() -> Self {
-            Self {
-                image: None,
-                image_pull_policy: None,
-                max_machine_version: None,
-                resources: Resources::default(),
-                log_level: log_level(),
-                timing: None,
-                allowed_hosts: Vec::new(),
-                allowed_origins: Vec::new(),
-                traces: None,
-            }
+            of_empty_object()
         }
     }
 
     impl Default for Storage {
         fn default() -> Self {
-            Self { size: storage_size(), storage_class_name: None, retention: super::Retention::default() }
+            of_empty_object()
         }
     }
 }
