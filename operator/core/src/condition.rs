@@ -61,12 +61,19 @@ pub const NOTE_BYTES_MAX: usize = 1_024;
 /// How many objects a message names. There may be thousands, and a status must stay small.
 const LISTED_MAX: usize = 10;
 
-/// Joins the first few items for a message, and counts the others.
-pub(crate) fn list_some(items: &[String], separator: &str) -> String {
-    let (listed, others) = items.split_at(items.len().min(LISTED_MAX));
-    match others.len() {
-        0 => listed.join(separator),
-        more => format!("{}{separator}and {more} more", listed.join(separator)),
+/// Joins the items for a message, or returns `None` if there are none.
+pub(crate) fn list_all(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> Option<String> {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    (!items.is_empty()).then(|| items.join(separator))
+}
+
+/// Like [`list_all`], but names only the first few items, and counts the others.
+pub(crate) fn list_some(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> Option<String> {
+    let mut items = items.into_iter();
+    let listed = list_all(items.by_ref().take(LISTED_MAX), separator)?;
+    match items.count() {
+        0 => Some(listed),
+        more => Some(format!("{listed}{separator}and {more} more")),
     }
 }
 

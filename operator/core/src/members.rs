@@ -13,7 +13,7 @@ use coterie_core::registry::ClientNamespaces;
 use coterie_core::serving::DefaultRecords;
 use coterie_core::tenancy::Tenancy;
 
-use crate::names;
+use crate::{condition, names};
 
 /// The management group's name.
 pub const SYSTEM: &str = "system";
@@ -311,8 +311,7 @@ impl MembersView {
     /// Lists the partitions that match as `group/number` for a message, or returns `None` if there are none.
     pub(crate) fn list_partitions(&self, matches: impl Fn(&Partition) -> bool) -> Option<String> {
         let matching = self.partitions().filter(|(_, _, state)| matches(state));
-        let names: Vec<String> = matching.map(|(group, index, _)| format!("{group}/{index}")).collect();
-        (!names.is_empty()).then(|| names.join(", "))
+        condition::list_all(matching.map(|(group, index, _)| format!("{group}/{index}")), ", ")
     }
 
     /// Returns whether the management group is known and every partition is healthy, so that one member may stop.
@@ -480,8 +479,7 @@ impl Group {
     /// Lists the numbers of the partitions that match for a message, or returns `None` if there are none.
     pub(crate) fn list_partitions(&self, matches: impl Fn(&Partition) -> bool) -> Option<String> {
         let matching = self.states.iter().filter(|(_, state)| matches(state));
-        let numbers: Vec<String> = matching.map(|(index, _)| index.to_string()).collect();
-        (!numbers.is_empty()).then(|| numbers.join(", "))
+        condition::list_all(matching.map(|(index, _)| index), ", ")
     }
 
     /// Returns the highest replica count, desired or actual, of any partition.

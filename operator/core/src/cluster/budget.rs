@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::observed::{ObservedState, UserBudget};
 use super::rollout;
 use super::validate::ValidatedCluster;
-use crate::condition::Warning;
+use crate::condition::{self, Warning};
 use crate::names;
 use crate::ownership::metadata;
 
@@ -63,7 +63,7 @@ pub(super) fn has_conflict(cluster: &ValidatedCluster, observed: &ObservedState,
 /// Describes the budgets that overlap, with the fix.
 pub(super) fn conflict(cluster: &ValidatedCluster, observed: &ObservedState) -> Option<String> {
     let overlaps = |budget: &&UserBudget| budget.pods.iter().any(|pod| has_conflict(cluster, observed, pod));
-    let names: Vec<&str> = observed.budgets.iter().filter(overlaps).map(|budget| budget.name.as_str()).collect();
+    let names = condition::list_all(observed.budgets.iter().filter(overlaps).map(|budget| &budget.name), ", ")?;
     let (own, fix) = match cluster.disruption_budget {
         DisruptionBudget::Managed => {
             (" and the operator's", "delete yours, or set spec.disruptionBudget to External to keep it")
@@ -71,8 +71,7 @@ pub(super) fn conflict(cluster: &ValidatedCluster, observed: &ObservedState) -> 
         DisruptionBudget::External => ("", "delete all but one"),
     };
     let effect = "so Kubernetes rejects every eviction, and rollouts and drains stop";
-    (!names.is_empty())
-        .then(|| format!("pods have more than one PodDisruptionBudget ({}{own}), {effect}: {fix}", names.join(", ")))
+    Some(format!("pods have more than one PodDisruptionBudget ({names}{own}), {effect}: {fix}"))
 }
 
 /// Describes a user's budget that blocks the rollout permanently or beyond the progress deadline, with the fix.

@@ -42,8 +42,8 @@ pub(super) fn describe(stranded: &BTreeMap<String, StaleIssuer>) -> Option<Strin
         (StaleIssuer::Authority, "trust only the CA", "the operator updates these pods; if this lasts, recreate them"),
     ];
     texts.into_iter().find_map(|(stale, cause, fix)| {
-        let pods: Vec<String> = stranded.iter().filter(|(_, it)| **it == stale).map(|(pod, _)| pod.clone()).collect();
-        let listed = (!pods.is_empty()).then(|| condition::list_some(&pods, ", "))?;
+        let pods = stranded.iter().filter(|(_, it)| **it == stale).map(|(pod, _)| pod);
+        let listed = condition::list_some(pods, ", ")?;
         Some(format!(
             "client sidecars {cause} of an earlier operator, and cannot renew their certificates ({listed}): {fix}"
         ))

@@ -148,12 +148,11 @@ pub(super) fn conditions(observed: &ObservedState, previous: &ClusterStatus) -> 
 }
 
 fn not_injected(pods: &[String]) -> ConditionUpdate {
-    if pods.is_empty() {
+    let Some(pods) = condition::list_some(pods, ", ") else {
         let message = "every pod that requests a client sidecar has one";
         return ConditionUpdate::new(ConditionType::PodsNotInjected, false, Reason::AllInjected, message);
-    }
+    };
     let cause = "pods request a client sidecar but were created while the webhook was not registered";
-    let pods = condition::list_some(pods, ", ");
     let message = format!("{cause} ({pods}): delete them once the operator runs with `injection.enabled`");
     ConditionUpdate::new(ConditionType::PodsNotInjected, true, Reason::PodsNotInjected, message)
 }
@@ -161,9 +160,9 @@ fn not_injected(pods: &[String]) -> ConditionUpdate {
 fn not_ready(observed: &ObservedState) -> ConditionUpdate {
     for reason in [Reason::ClientSidecarsFail, Reason::ClientsUnschedulable] {
         let stalled = observed.stalled_clients.iter().filter(|(_, problem)| problem.reason == reason);
-        let each: Vec<String> = stalled.map(|(pod, problem)| format!("{pod}: {}", problem.message)).collect();
-        if !each.is_empty() {
-            let message = format!("client sidecars are not ready ({})", condition::list_some(&each, "; "));
+        let each = stalled.map(|(pod, problem)| format!("{pod}: {}", problem.message));
+        if let Some(listed) = condition::list_some(each, "; ") {
+            let message = format!("client sidecars are not ready ({listed})");
             return ConditionUpdate::new(ConditionType::ClientsNotReady, true, reason, message);
         }
     }

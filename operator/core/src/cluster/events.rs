@@ -101,14 +101,10 @@ pub fn adopted(
     let id = next.cluster_id.as_ref().filter(|_| previous.cluster_id.is_none())?;
     let is_older =
         |claim: &VolumeClaim| claim.created.as_ref().zip(created).is_some_and(|(claim, created)| claim < created);
-    let older: Vec<&str> =
-        observed.claims.iter().filter(|(_, claim)| is_older(claim)).map(|(name, _)| name.as_str()).collect();
-    if older.is_empty() {
-        return None;
-    }
+    let older = observed.claims.iter().filter(|(_, claim)| is_older(claim)).map(|(name, _)| name);
+    let listed = condition::list_all(older, ", ")?;
     let note = format!(
-        "the claims {} are older than this Cluster: it continues as cluster {id}, with their data and with higher terms",
-        older.join(", ")
+        "the claims {listed} are older than this Cluster: it continues as cluster {id}, with their data and with higher terms"
     );
     Some(Event::normal(Reason::VolumesAdopted, note))
 }

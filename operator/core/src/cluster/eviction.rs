@@ -120,10 +120,10 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
     let budget_allows_unready =
         budget::allows_all_unready(observed) || (is_healthy && unready.len() == 1 && observed.pods.len() > 1);
     let cause = |name: &str, pod: &Pod| match pod.is_ready {
-        true if !unready.is_empty() => {
-            Some(format!("other pods are not ready ({})", condition::list_some(&unready, ", ")))
-        }
-        true => (!is_healthy).then(|| "not every replica is in sync".to_owned()),
+        true => match condition::list_some(&unready, ", ") {
+            Some(others) => Some(format!("other pods are not ready ({others})")),
+            None => (!is_healthy).then(|| "not every replica is in sync".to_owned()),
+        },
         false => match judge(observed, name) {
             Verdict::Unsafe(cause) => Some(cause),
             Verdict::Harmless | Verdict::SafeAlone if cluster.has_webhooks || budget_allows_unready => None,
@@ -139,16 +139,11 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
             by_cause.entry(cause).or_default().push(name.clone());
         }
     }
-    if by_cause.is_empty() {
-        return allowed("pods can be evicted one at a time");
+    let each = by_cause.iter().filter_map(|(cause, pods)| Some(refusal(&condition::list_some(pods, ", ")?, cause)));
+    match condition::list_all(each, "; ") {
+        Some(message) => ConditionUpdate::new(ConditionType::EvictionsBlocked, true, Reason::EvictionUnsafe, message),
+        None => allowed("pods can be evicted one at a time"),
     }
-    let each = by_cause.iter().map(|(cause, pods)| refusal(&condition::list_some(pods, ", "), cause));
-    ConditionUpdate::new(
-        ConditionType::EvictionsBlocked,
-        true,
-        Reason::EvictionUnsafe,
-        each.collect::<Vec<_>>().join("; "),
-    )
 }
 
 /// Returns the message for pods whose eviction is refused.

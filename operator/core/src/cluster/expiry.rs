@@ -47,11 +47,10 @@ pub fn condition(
     }
     // During a CA rotation, a short-lived certificate can run down to a quarter of its lifetime.
     let late = observed.view.certificates().filter(|(_, expires)| expires - now < certificate_seconds / 5);
-    let late: Vec<String> = late.map(|(member, expires)| format!("{member}: {}", text(expires))).collect();
-    if !late.is_empty() {
+    let late = late.map(|(member, expires)| format!("{member}: {}", text(expires)));
+    if let Some(listed) = condition::list_all(late, ", ") {
         let message = format!(
-            "members do not renew their certificates, and peers reject expired ones ({}): check their logs, and that they can reach the operator's Service",
-            late.join(", ")
+            "members do not renew their certificates, and peers reject expired ones ({listed}): check their logs, and that they can reach the operator's Service"
         );
         return expiring(true, Reason::NotRenewed, &message);
     }

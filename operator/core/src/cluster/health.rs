@@ -275,10 +275,9 @@ impl Findings {
     fn pods_not_stopped(&mut self, cluster: &ValidatedCluster, observed: &ObservedState, now: Timestamp) {
         let is_overdue = |since: Timestamp| now.as_second() - since.as_second() > cluster.progress_deadline_seconds;
         let is_stuck = |pod: &Pod| pod.is_terminating && pod.since.is_some_and(is_overdue);
-        let stuck: Vec<&str> =
-            observed.members().filter(|(_, pod)| is_stuck(pod)).map(|(name, _)| name.as_str()).collect();
-        if !stuck.is_empty() {
-            let message = format!("pods do not stop ({}); check their nodes and finalizers", stuck.join(", "));
+        let stuck = observed.members().filter(|(_, pod)| is_stuck(pod)).map(|(name, _)| name);
+        if let Some(listed) = condition::list_all(stuck, ", ") {
+            let message = format!("pods do not stop ({listed}); check their nodes and finalizers");
             self.failure(Reason::PodsNotStopped, message);
         }
     }

@@ -24,8 +24,7 @@ pub(super) fn warnings(cluster: &ValidatedCluster, observed: &ObservedState) -> 
     if is_lowered_in_json(&pod::template(cluster)["spec"]) {
         warnings.push((Reason::QosClassLowered, format!("{LOWERED} (those of spec.template): {MEMBER_FIX}")));
     }
-    if !observed.burstable_clients.is_empty() {
-        let pods = condition::list_some(&observed.burstable_clients, ", ");
+    if let Some(pods) = condition::list_some(&observed.burstable_clients, ", ") {
         warnings.push((Reason::QosClassLowered, format!("{LOWERED} ({pods}): {CLIENT_FIX}")));
     }
     warnings

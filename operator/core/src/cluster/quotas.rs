@@ -61,10 +61,9 @@ fn missing(cluster: &ValidatedCluster, quotas: &[(&Group, Quota)]) -> Option<War
     let unlimited = quotas
         .iter()
         .filter(|(group, quota)| quota.names.is_none() || (quota.memory_bytes.is_none() && shares_memory(group)));
-    let unlimited: Vec<String> = unlimited.map(|(group, _)| group.spec.name.clone()).collect();
+    let listed = condition::list_some(unlimited.map(|(group, _)| &group.spec.name), ", ")?;
 
     let fix = "set spec.quota.memory and spec.quota.names in their PartitionGroups";
-    let listed = condition::list_some(&unlimited, ", ");
     let message = format!("partition groups without a quota can stop the writes of all others ({listed}): {fix}");
-    (!unlimited.is_empty()).then_some((Reason::QuotaMissing, message))
+    Some((Reason::QuotaMissing, message))
 }

@@ -170,8 +170,8 @@ fn available(observed: &ObservedState, previous: &ClusterStatus) -> ConditionUpd
     }
     if !view.has_reports() {
         let failure = |pod: &String| view.report(pod)?.as_ref().err().map(|error| format!("{pod}: {error}"));
-        let cause: Vec<String> = observed.pods.keys().filter_map(failure).collect();
-        let cause = if cause.is_empty() { "no sidecar runs".to_owned() } else { cause.join("; ") };
+        let failures = condition::list_all(observed.pods.keys().filter_map(failure), "; ");
+        let cause = failures.as_deref().unwrap_or("no sidecar runs");
         let (reason, message) = (Reason::NoMemberAnswers, format!("no member responds to the operator ({cause})"));
         return ConditionUpdate::new(ConditionType::Available, ConditionStatus::Unknown, reason, message);
     }

@@ -6,7 +6,7 @@ use coterie_crds::reason::Reason;
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
 use super::{budget, default_group, placement, probes, qos, quotas, tenant_warnings, volumes};
-use crate::condition::{ConditionUpdate, Warning};
+use crate::condition::{self, ConditionUpdate, Warning};
 
 /// The clock skew above which the operator warns. No guarantee depends on synchronized clocks, but certificates are
 /// backdated by only an hour, and people read the times in logs and responses.
@@ -40,11 +40,11 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
 
 /// Warns of sidecars that the kernel killed. Kubernetes restarts the sidecar, and the application keeps running.
 fn out_of_memory(observed: &ObservedState) -> Option<Warning> {
-    let killed: Vec<&str> =
-        observed.members().filter(|(_, pod)| pod.was_out_of_memory).map(|(name, _)| name.as_str()).collect();
+    let killed = observed.members().filter(|(_, pod)| pod.was_out_of_memory).map(|(name, _)| name);
+    let listed = condition::list_all(killed, ", ")?;
     let fix = "raise spec.sidecar.resources.limits.memory, which replaces the pods one by one";
-    let message = || format!("sidecars were killed for exceeding their memory limit ({}): {fix}", killed.join(", "));
-    (!killed.is_empty()).then(|| (Reason::SidecarOutOfMemory, message()))
+    let message = format!("sidecars were killed for exceeding their memory limit ({listed}): {fix}");
+    Some((Reason::SidecarOutOfMemory, message))
 }
 
 /// Warns of a CPU limit that the spec does not set. Outdated pods are skipped, because an earlier spec may have set
@@ -67,25 +67,17 @@ fn unknown_log_level(cluster: &ValidatedCluster) -> Option<Warning> {
 
 fn clock_skews(observed: &ObservedState) -> Option<Warning> {
     let apart = observed.view.clock_skews().filter(|(_, ahead)| ahead.abs() > CLOCKS_SECONDS_MAX);
-    let apart: Vec<String> = apart.map(|(member, ahead)| format!("{member}: {ahead:+} s")).collect();
-    let message = || {
-        let fix = "synchronize the clocks of their nodes";
-        format!("members' clocks differ from the operator's ({}): {fix}", apart.join(", "))
-    };
-    (!apart.is_empty()).then(|| (Reason::ClocksApart, message()))
+    let listed = condition::list_all(apart.map(|(member, ahead)| format!("{member}: {ahead:+} s")), ", ")?;
+    let fix = "synchronize the clocks of their nodes";
+    Some((Reason::ClocksApart, format!("members' clocks differ from the operator's ({listed}): {fix}")))
 }
 
 fn versions(observed: &ObservedState, operator: &str) -> Option<Warning> {
     let skewed = observed.skewed_members(operator).into_iter();
-    let skewed: Vec<String> = skewed.map(|member| format!("{}: {}", member.name, member.version)).collect();
-    let message = || {
-        let fix = "upgrade the older of the two; no healthy pod goes back that far to the operator's image";
-        format!(
-            "sidecars are more than one minor version from the operator's {operator} ({}): {fix}",
-            skewed.join(", ")
-        )
-    };
-    (!skewed.is_empty()).then(|| (Reason::VersionSkew, message()))
+    let listed = condition::list_all(skewed.map(|member| format!("{}: {}", member.name, member.version)), ", ")?;
+    let fix = "upgrade the older of the two; no healthy pod goes back that far to the operator's image";
+    let message = format!("sidecars are more than one minor version from the operator's {operator} ({listed}): {fix}");
+    Some((Reason::VersionSkew, message))
 }
 
 fn machine_version_limit(cluster: &ValidatedCluster) -> Option<Warning> {

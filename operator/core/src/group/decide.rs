@@ -14,7 +14,7 @@ use crate::cluster::hibernation;
 use crate::cluster::observed::ObservedState;
 use crate::cluster::validate::{ValidatedCluster, check_storage};
 use crate::members::{self, GroupSpec, MembersView, SYSTEM};
-use crate::names;
+use crate::{condition, names};
 
 /// What to do for a PartitionGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -239,9 +239,8 @@ pub fn pod_wait_reason(
             None => pod,
         }
     });
-    let each: Vec<String> = each.collect();
-    let missing =
-        (!each.is_empty()).then(|| format!("dedicated pods have not joined the Cluster yet: {}", each.join(", ")));
+    let listed = condition::list_all(each, ", ");
+    let missing = listed.map(|listed| format!("dedicated pods have not joined the Cluster yet: {listed}"));
     let cause = match apply_result {
         ApplyResult::Complete => None,
         ApplyResult::Paused => missing.as_ref().map(|_| "the Cluster is paused"),
@@ -254,8 +253,7 @@ pub fn pod_wait_reason(
         | ApplyResult::ResizeRejected(cause) => Some(cause.as_str()),
     };
     let cause = cause.map(|cause| format!("{NOT_APPLIED}: {cause}"));
-    let all: Vec<String> = cause.into_iter().chain(missing).collect();
-    (!all.is_empty()).then(|| all.join("; "))
+    condition::list_all(cause.into_iter().chain(missing), "; ")
 }
 
 fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Result<GroupSpec, Vec<String>> {

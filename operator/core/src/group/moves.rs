@@ -43,12 +43,12 @@ pub fn remaining<'a>(group: &'a PartitionGroup, view: &MembersView, moved: &[&st
 pub(super) fn describe_waiting(view: &MembersView, matches: impl Fn(&HeldDefault) -> bool) -> Option<String> {
     let waiting = || view.held_defaults().iter().filter(|held| !held.next_partition_group.is_empty() && matches(held));
     let HeldDefault { namespace, next_partition_group, .. } = waiting().next()?;
-    let each: Vec<String> =
-        waiting().map(|held| format!("{} keeps `{}`", held.namespace, held.partition_group)).collect();
+    let each = waiting().map(|held| format!("{} keeps `{}`", held.namespace, held.partition_group));
+    let listed = condition::list_some(each, ", ")?;
 
     let fix = format!(
         "scale all its workloads with a sidecar to 0, copy its maps, and annotate the PartitionGroup of `{next_partition_group}` with `{}: {namespace}`",
         names::MOVE_ANNOTATION
     );
-    Some(format!("a namespace keeps its former default partition group ({}): {fix}", condition::list_some(&each, ", ")))
+    Some(format!("a namespace keeps its former default partition group ({listed}): {fix}"))
 }

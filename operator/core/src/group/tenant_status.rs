@@ -84,10 +84,9 @@ fn filling_up(name: &str, usage: &Usage, view: &MembersView) -> Option<Warning> 
         let percent = used.unsigned_abs().saturating_mul(100) / limit?.max(1);
         (percent >= WARNING_PERCENT).then(|| format!("{percent}% of {field}"))
     });
-    let high: Vec<String> = high.collect();
+    let listed = condition::list_all(high, " and ")?;
 
-    let message = || format!("the group uses {}: free some, or raise the quota", high.join(" and "));
-    (!high.is_empty()).then(|| (Reason::QuotaFillingUp, message()))
+    Some((Reason::QuotaFillingUp, format!("the group uses {listed}: free some, or raise the quota")))
 }
 
 /// Warns if the clients of the Cluster's namespace default to this group, and the members' application does not. That outlasts
@@ -111,13 +110,10 @@ fn not_admitted(group: &PartitionGroup, cluster: &Cluster) -> Option<Warning> {
     let granting = group.spec.clients.iter().flatten().filter(|rule| rule.access != Access::None);
     let mut missing: BTreeSet<String> = granting.map(|rule| rule.namespace.clone()).collect();
     missing.retain(|namespace| !issue::is_allowed(&owner, &cluster.spec.clients.namespaces, namespace));
-    if missing.is_empty() {
-        return None;
-    }
+    let listed = condition::list_some(missing, ", ")?;
 
     let message = format!(
-        "spec.clients names namespaces whose pods get no sidecar ({}): add them to spec.clients.namespaces of the Cluster `{}`",
-        condition::list_some(&Vec::from_iter(missing), ", "),
+        "spec.clients names namespaces whose pods get no sidecar ({listed}): add them to spec.clients.namespaces of the Cluster `{}`",
         owner.name
     );
     Some((Reason::NamespaceNotAdmitted, message))
