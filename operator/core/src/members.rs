@@ -266,6 +266,11 @@ impl MembersView {
         self.reports.get(member)
     }
 
+    /// Returns whether this member reports that it runs.
+    pub(crate) fn is_running(&self, member: &str) -> bool {
+        matches!(self.report(member), Some(Ok(report)) if report.state == "running")
+    }
+
     /// Returns when each member's certificate expires, in Unix seconds.
     pub fn certificates(&self) -> impl Iterator<Item = (&str, i64)> {
         responses(&self.reports).filter_map(|(name, report)| Some((name, report.certificate_expires?)))

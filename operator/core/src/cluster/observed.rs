@@ -97,8 +97,7 @@ impl ObservedState {
     /// all members of an available Cluster for down, and replace none.
     pub fn set_view(&mut self, view: MembersView) {
         for (name, pod) in self.pods.iter_mut().filter(|(_, pod)| pod.probes == SidecarProbes::Blocked) {
-            let is_running = matches!(view.report(name), Some(Ok(report)) if report.state == "running");
-            pod.is_sidecar_ready = is_running && view.is_available() && !view.lagging().contains(name);
+            pod.is_sidecar_ready = view.is_running(name) && view.is_available() && !view.lagging().contains(name);
         }
         self.view = view;
     }

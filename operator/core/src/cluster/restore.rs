@@ -236,6 +236,5 @@ fn missing_members(cluster: &ValidatedCluster, observed: &ObservedState) -> Vec<
         .chain([cluster.clone()])
         .flat_map(|set| (0..set.replicas.min(set.data_pods().end)).map(move |index| set.pod(index)));
     let view = &observed.view;
-    let runs = |pod: &str| matches!(view.report(pod), Some(Ok(report)) if report.state == "running");
-    pods.filter(|pod| !runs(pod) || view.is_retired(pod) != Some(false)).collect()
+    pods.filter(|pod| !view.is_running(pod) || view.is_retired(pod) != Some(false)).collect()
 }

@@ -221,10 +221,7 @@ pub fn pod_wait_reason(
 ) -> Option<String> {
     let ObservedState { pods: existing, view, .. } = observed;
     let exists = pods.dedicated.as_ref().is_some_and(|dedicated| view.group(&dedicated.group).is_some());
-    let runs = |pod: &String| {
-        let is_running = matches!(view.report(pod), Some(Ok(report)) if report.state == "running");
-        is_running && existing.get(pod).is_some_and(|state| !state.is_terminating)
-    };
+    let runs = |pod: &String| view.is_running(pod) && existing.get(pod).is_some_and(|state| !state.is_terminating);
     let has_joined = |pod: &String| match view.is_retired(pod) {
         Some(is_retired) => !is_retired && (exists || runs(pod)),
         // A missing report is no evidence that an existing group has lost the member.
