@@ -20,6 +20,13 @@ pub(super) fn array<'a>(map: &'a mut Map<String, Value>, key: &str) -> &'a mut V
     value.as_array_mut().expect("the value was just set to an array")
 }
 
+/// Appends an item, such as a variable, unless the list has one of its name.
+pub(super) fn push_unless_named(list: &mut Vec<Value>, item: Value) {
+    if list.iter().all(|own| own["name"] != item["name"]) {
+        list.push(item);
+    }
+}
+
 /// Returns the item of this name in a list, such as a container or a volume.
 pub(super) fn named<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
     list.as_array()?.iter().find(|item| item["name"] == name)

@@ -6,23 +6,26 @@
 use coterie_crds::cluster::AssignedIds;
 use serde_json::{Map, Value, json};
 
-use super::json::{array, object};
+use super::json::{array, object, push_unless_named};
 use super::validate::{Template, ValidatedCluster};
 use super::{configuration, probes, user_ids};
 use crate::names;
 
 /// Returns the pod template of the StatefulSet.
 pub fn template(cluster: &ValidatedCluster) -> Value {
-    let (metadata, spec) = match &cluster.template {
+    let (metadata, mut spec) = match &cluster.template {
         Some(template) if template.containers.is_empty() => {
             (template.metadata.clone(), without_application(cluster, template.spec.clone()))
         }
-        Some(template) => (template.metadata.clone(), with_application(cluster, template)),
+        Some(template) => {
+            (template.metadata.clone(), add_sidecar(cluster, &probes::wrap_for_member(cluster, template), MEMBER))
+        }
         None => {
             let inherited = cluster.dedicated.as_ref().map(|dedicated| dedicated.spec.clone());
             (Map::new(), without_application(cluster, inherited.unwrap_or_default()))
         }
     };
+    add_pod_settings(cluster, &mut spec);
     json!({"metadata": self::metadata(cluster, metadata), "spec": spec})
 }
 
@@ -70,12 +73,6 @@ fn metadata(cluster: &ValidatedCluster, mut metadata: Map<String, Value>) -> Val
     Value::Object(metadata)
 }
 
-fn with_application(cluster: &ValidatedCluster, template: &Template) -> Value {
-    let mut spec = add_sidecar(cluster, &probes::wrap_for_member(cluster, template), MEMBER);
-    add_pod_settings(cluster, &mut spec);
-    Value::Object(spec)
-}
-
 /// Returns the spec of another workload's pod with a client sidecar. The pod's user, service account and scheduling
 /// stay.
 pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template, resources: Value) -> Value {
@@ -105,10 +102,7 @@ pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template, 
     volumes(&mut spec, configuration);
     array(&mut spec, "volumes").push(json!({"name": names::DATA_VOLUME, "emptyDir": {}}));
     for secret in &cluster.client_pull_secrets {
-        let secrets = array(&mut spec, "imagePullSecrets");
-        if !secrets.iter().any(|own| own["name"] == secret.name) {
-            secrets.push(json!(secret));
-        }
+        push_unless_named(array(&mut spec, "imagePullSecrets"), json!(secret));
     }
     Value::Object(spec)
 }
@@ -128,7 +122,7 @@ fn add_sidecar(cluster: &ValidatedCluster, template: &Template, member: &str) ->
     spec
 }
 
-fn without_application(cluster: &ValidatedCluster, mut spec: Map<String, Value>) -> Value {
+fn without_application(cluster: &ValidatedCluster, mut spec: Map<String, Value>) -> Map<String, Value> {
     spec.entry("automountServiceAccountToken").or_insert(false.into());
     spec.entry("enableServiceLinks").or_insert(false.into());
     let mut context = json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
@@ -138,8 +132,7 @@ fn without_application(cluster: &ValidatedCluster, mut spec: Map<String, Value>)
     spec.entry("securityContext").or_insert(context);
     let sidecar = sidecar(cluster, MEMBER, &spec, &[]);
     spec.insert("containers".to_owned(), json!([sidecar]));
-    add_pod_settings(cluster, &mut spec);
-    Value::Object(spec)
+    spec
 }
 
 /// Adds the pod-wide settings that the spec lacks, and the sidecar's volumes.
@@ -184,13 +177,10 @@ fn connect_to_sidecar(cluster: &ValidatedCluster, container: &Map<String, Value>
     let mut container = container.clone();
     let env = array(&mut container, "env");
     let endpoint = format!("http://127.0.0.1:{}", names::API_PORT);
-    for (name, value) in [("COTERIE_ENDPOINT", endpoint.as_str()), ("COTERIE_SOCKET", names::SOCKET)] {
-        if !env.iter().any(|variable| variable.get("name").and_then(Value::as_str) == Some(name)) {
-            env.push(json!({"name": name, "value": value}));
-        }
-    }
-    if !env.iter().any(|variable| variable["name"] == "COTERIE_TOKEN") {
-        env.extend(token(cluster));
+    push_unless_named(env, json!({"name": "COTERIE_ENDPOINT", "value": endpoint}));
+    push_unless_named(env, json!({"name": "COTERIE_SOCKET", "value": names::SOCKET}));
+    if let Some(token) = token(cluster) {
+        push_unless_named(env, token);
     }
     array(&mut container, "volumeMounts").push(json!({"name": names::RUN_VOLUME, "mountPath": names::RUN_DIRECTORY}));
     Value::Object(container)
@@ -259,20 +249,15 @@ fn sidecar(
         array(&mut container, "args").push("--await-restore".into());
     }
     array(&mut container, "env").extend(token(cluster));
-    for (name, values) in [
-        ("COTERIE_API_ALLOWED_HOSTS", &cluster.sidecar.allowed_hosts),
-        ("COTERIE_API_ALLOWED_ORIGINS", &cluster.sidecar.allowed_origins),
+    let list = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
+    for (name, value) in [
+        ("COTERIE_API_ALLOWED_HOSTS", list(&cluster.sidecar.allowed_hosts)),
+        ("COTERIE_API_ALLOWED_ORIGINS", list(&cluster.sidecar.allowed_origins)),
+        ("COTERIE_MAX_MACHINE_VERSION", cluster.sidecar.max_machine_version.map(|version| version.to_string())),
+        // An older sidecar ignores a variable, but would reject an option or a key.
+        ("COTERIE_TRACES_ENDPOINT", cluster.sidecar.traces_endpoint.as_ref().map(ToString::to_string)),
     ] {
-        if !values.is_empty() {
-            array(&mut container, "env").push(json!({"name": name, "value": values.join(",")}));
-        }
-    }
-    if let Some(version) = cluster.sidecar.max_machine_version {
-        array(&mut container, "env").push(json!({"name": "COTERIE_MAX_MACHINE_VERSION", "value": version.to_string()}));
-    }
-    // An older sidecar ignores a variable, but would reject an option or a key.
-    if let Some(endpoint) = &cluster.sidecar.traces_endpoint {
-        array(&mut container, "env").push(json!({"name": "COTERIE_TRACES_ENDPOINT", "value": endpoint.to_string()}));
+        array(&mut container, "env").extend(value.map(|value| json!({"name": name, "value": value})));
     }
     if let Some(policy) = &cluster.sidecar.image_pull_policy {
         container.insert("imagePullPolicy".to_owned(), policy.clone().into());

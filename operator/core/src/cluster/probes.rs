@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{ExecAction, PodSpec, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Map, Value, json};
 
-use super::json::array;
+use super::json::{array, push_unless_named};
 use super::validate::{Template, ValidatedCluster};
 use crate::condition::Warning;
 use crate::names;
@@ -124,14 +124,8 @@ fn wrap_container(container: &mut Container, kinds: &[&str]) {
     }
     let socket = format!("{}/lead-{}.sock", names::RUN_DIRECTORY, name(container));
     let env = array(container, "env");
-    for variable in [
-        json!({"name": "COTERIE_LEAD_SOCKET", "value": socket}),
-        json!({"name": HOST_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}),
-    ] {
-        if env.iter().all(|own| own["name"] != variable["name"]) {
-            env.push(variable);
-        }
-    }
+    push_unless_named(env, json!({"name": "COTERIE_LEAD_SOCKET", "value": socket}));
+    push_unless_named(env, json!({"name": HOST_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}));
 }
 
 /// Returns the wrapped probe, or `None` if it is already wrapped or is malformed, which Kubernetes reports.
