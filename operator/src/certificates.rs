@@ -137,14 +137,13 @@ pub(crate) async fn ensure(client: &Client, owner: &Owner, certificates: Certifi
     if trust.as_ref() == Some(&next) {
         return Ok(());
     }
-    let name = names::authorities(&owner.name);
-    let mut metadata = ownership::metadata(owner, name.clone());
+    let mut metadata = ownership::metadata(owner, names::authorities(&owner.name));
     let since = Timestamp::from_second(next.since).map(|time| time.to_string()).unwrap_or_default();
     metadata.annotations = Some(
         [(CA_ID_ANNOTATION, next.authority), (CA_SINCE_ANNOTATION, since)].map(|(key, it)| (key.to_owned(), it)).into(),
     );
     let data = Some(BTreeMap::from([(CA_FILE.to_owned(), next.certificates.concat())]));
-    write::<ConfigMap>(client, owner, &name, &ConfigMap { metadata, data, ..ConfigMap::default() }).await?;
+    write::<ConfigMap>(client, owner, &ConfigMap { metadata, data, ..ConfigMap::default() }).await?;
     tracing::info!(cluster, namespace, "trust bundle updated");
     Ok(())
 }

@@ -84,7 +84,7 @@ impl LeaderTasks {
     pub(crate) async fn ensure(&self, cluster: &ValidatedCluster) -> Result<(), WriteFailure> {
         let (owner, wanted, namespaces) = (cluster.owner(), &cluster.leaders, &cluster.issue_policy.namespaces);
         for leader in wanted {
-            write::<Service>(&self.client, &owner, &leader.service, &leaders::service(&owner, leader)).await?;
+            write::<Service>(&self.client, &owner, &leaders::service(&owner, leader)).await?;
         }
         let is_current =
             |tasks: &ClusterTasks| tasks.is_cleaned_up && tasks.leaders == *wanted && tasks.namespaces == *namespaces;
@@ -246,12 +246,12 @@ impl LeaderPublisher {
         if before.is_some_and(|before| before.address_type != slice.address_type) {
             delete::<EndpointSlice>(client, owner, name).await?;
         }
-        write::<EndpointSlice>(client, owner, name, &slice).await?;
+        write::<EndpointSlice>(client, owner, &slice).await?;
         let before = client.api::<Lease>(&owner.namespace).get_opt(name).await;
         let before = before.map_err(|source| Error::Kube { step: "read the Lease", source })?;
         self.label(pod.as_ref(), before.as_ref()).await?;
         let lease = leaders::lease(owner, leader, elected, before.as_ref(), Timestamp::now());
-        write::<Lease>(client, owner, name, &lease).await?;
+        write::<Lease>(client, owner, &lease).await?;
         if let Some(change_event) = elected.change_event(leader, before.as_ref()) {
             let cluster = ObjectReference {
                 api_version: Some(Cluster::api_version(&()).into_owned()),

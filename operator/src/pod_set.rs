@@ -98,9 +98,12 @@ async fn write_objects(
         stateful_set,
         evict,
     } = set;
-    let (owner, name) = (&cluster.owner(), &cluster.set_name());
-    write::<ConfigMap>(client, owner, &names::configuration(name), configuration).await?;
-    budget(client, cluster, disruption_budget.as_ref()).await?;
+    let owner = &cluster.owner();
+    write::<ConfigMap>(client, owner, configuration).await?;
+    match disruption_budget {
+        Some(budget) => drop(write::<PodDisruptionBudget>(client, owner, budget).await?),
+        None => delete::<PodDisruptionBudget>(client, owner, &names::disruption_budget(&cluster.set_name())).await?,
+    }
     let resized = match resize {
         Some(resize) => self::resize(client, cluster, observed, resize).await?,
         None => ResizeOutcome::Done,
@@ -114,7 +117,7 @@ async fn write_objects(
     if observed.stateful_set.as_ref().is_some_and(|set| set.is_deleted) {
         return Ok(apply_result);
     }
-    let written = write::<StatefulSet>(client, owner, name, stateful_set).await?;
+    let written = write::<StatefulSet>(client, owner, stateful_set).await?;
     if observed.pod_create_error.is_some() {
         retry_pod_creation(client, cluster).await?;
     }
@@ -137,19 +140,6 @@ async fn retry_pod_creation(client: &Client, cluster: &ValidatedCluster) -> Resu
     let (api, name) = (client.api::<StatefulSet>(&cluster.namespace), cluster.set_name());
     let patched = api.patch(&name, &PatchParams::default(), &patch).await;
     patched.map(drop).map_err(|error| failure(format!("StatefulSet {name}"), error))
-}
-
-/// Writes or deletes the operator's PodDisruptionBudget.
-pub(crate) async fn budget(
-    client: &Client,
-    cluster: &ValidatedCluster,
-    wanted: Option<&PodDisruptionBudget>,
-) -> Result<(), WriteFailure> {
-    let (owner, name) = (&cluster.owner(), &names::disruption_budget(&cluster.set_name()));
-    match wanted {
-        Some(budget) => write::<PodDisruptionBudget>(client, owner, name, budget).await.map(drop),
-        None => delete::<PodDisruptionBudget>(client, owner, name).await,
-    }
 }
 
 /// Sends zones, replica counts and retirements to the members. The next reconciliation retries failures, and no pod is

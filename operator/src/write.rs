@@ -41,18 +41,14 @@ pub(crate) enum WriteFailure {
 ///
 /// An apply without force would still write the fields that do not conflict. A plain create would not do either,
 /// because a later apply removes only fields that an apply wrote.
-pub(crate) async fn write<K>(
-    client: &Client,
-    owner: &Owner,
-    name: &str,
-    object: &(impl Serialize + Debug),
-) -> Result<K, WriteFailure>
+pub(crate) async fn write<K>(client: &Client, owner: &Owner, object: &impl Serialize) -> Result<K, WriteFailure>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
 {
+    let mut object = serde_json::to_value(object).expect("Kubernetes objects serialize to JSON");
+    let name = &object["metadata"]["name"].as_str().expect("the operator names each of its objects").to_owned();
     let api = client.api::<K>(&owner.namespace);
     let failed = |error| failure(format!("{} {name}", K::kind(&())), error);
-    let mut object = serde_json::to_value(object).expect("Kubernetes objects serialize to JSON");
     let params = PatchParams::apply(names::MANAGER).force();
     let mut attempts = 0;
     loop {

@@ -4,7 +4,6 @@ use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::plan::DesiredState;
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster};
 use coterie_operator_core::members::AdminOutcome;
-use coterie_operator_core::names;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Client;
@@ -77,12 +76,11 @@ async fn write_shared_objects(
     let DesiredState { service_account, service, client_configuration, network_policy, default_group: _, set: _ } =
         desired;
     let owner = &cluster.owner();
-    write::<ServiceAccount>(client, owner, &names::service_account(&cluster.name), service_account).await?;
-    write::<Service>(client, owner, &names::service(&cluster.name), service).await?;
-    let name = names::client_configuration(&cluster.name);
-    write::<ConfigMap>(client, owner, &name, client_configuration).await?;
+    write::<ServiceAccount>(client, owner, service_account).await?;
+    write::<Service>(client, owner, service).await?;
+    write::<ConfigMap>(client, owner, client_configuration).await?;
     match network_policy {
-        Some(policy) => drop(write::<NetworkPolicy>(client, owner, &cluster.name, policy).await?),
+        Some(policy) => drop(write::<NetworkPolicy>(client, owner, policy).await?),
         None => delete::<NetworkPolicy>(client, owner, &cluster.name).await?,
     }
     leaders.ensure(cluster).await

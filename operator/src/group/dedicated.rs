@@ -10,6 +10,7 @@ use coterie_operator_core::names;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Client;
 
 use crate::admin::MembersClient;
@@ -75,7 +76,7 @@ pub(super) async fn remove(
     }
     let (owner, set) = (pods.owner(), pods.set_name());
     delete::<StatefulSet>(client, &owner, &set).await?;
-    pod_set::budget(client, pods, None).await?;
+    delete::<PodDisruptionBudget>(client, &owner, &names::disruption_budget(&set)).await?;
     delete::<ConfigMap>(client, &owner, &names::configuration(&set)).await?;
     if pods.storage.retention == Retention::Delete {
         // Kubernetes removes the claims once no pod uses them.
