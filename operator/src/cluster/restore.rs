@@ -47,14 +47,10 @@ pub(super) async fn apply(
 ) -> Result<(), job::Error> {
     let owner = &cluster.owner();
     match decide(cluster, observed, previous, Timestamp::now()).and_then(|decision| decision.job) {
-        Some(JobChange::Delete) => job::delete(client, owner).await,
-        Some(JobChange::Create(new)) => {
-            job::create(client, owner, new).await?;
-            job::certify(client, owner, owner, OPERATOR_ROLE_NAME).await
-        }
-        None if matches!(observed.restore.job, JobState::Starting(_)) => {
-            job::certify(client, owner, owner, OPERATOR_ROLE_NAME).await
-        }
-        None => Ok(()),
+        Some(JobChange::Delete) => return job::delete(client, owner).await,
+        Some(JobChange::Create(new)) => job::create(client, owner, new).await?,
+        None if matches!(observed.restore.job, JobState::Starting(_)) => {}
+        None => return Ok(()),
     }
+    job::certify(client, owner, owner, OPERATOR_ROLE_NAME).await
 }

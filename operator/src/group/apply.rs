@@ -83,24 +83,16 @@ pub(super) async fn apply(
     members_client: Option<&MembersClient>,
 ) -> Result<(AdminOutcome, bool), Error> {
     let outcome = match (decision, members_client) {
-        (Decision::RemoveFinalizer, _) => {
-            set_finalizer(client, &group.metadata, false).await?;
-            return Ok((AdminOutcome::Done, true));
-        }
         (Decision::Apply(_) | Decision::Delete { .. }, None) => {
             AdminOutcome::RetryLater("the Cluster has no certificates yet".to_owned())
         }
         (Decision::Apply(wanted), Some(members_client)) => members_client.apply(observed, wanted).await,
         (Decision::Delete { name, force }, Some(members_client)) => {
-            let mut outcome = members_client.delete(observed, name, *force).await;
-            if let (AdminOutcome::Done, Some(pods)) = (&outcome, pods) {
-                outcome = dedicated::remove(client, pods, observed, members_client).await?;
+            let deleted = members_client.delete(observed, name, *force).await;
+            match pods.filter(|_| deleted == AdminOutcome::Done) {
+                Some(pods) => dedicated::remove(client, pods, observed, members_client).await?,
+                None => deleted,
             }
-            if outcome == AdminOutcome::Done {
-                set_finalizer(client, &group.metadata, false).await?;
-                return Ok((outcome, true));
-            }
-            outcome
         }
         (
             Decision::Invalid(_)
@@ -111,11 +103,18 @@ pub(super) async fn apply(
             | Decision::Settled(_)
             | Decision::WaitForPods(_)
             | Decision::WaitForRules(_)
-            | Decision::DeleteLater(_),
+            | Decision::DeleteLater(_)
+            | Decision::RemoveFinalizer,
             _,
         ) => AdminOutcome::Done,
     };
-    Ok((outcome, false))
+
+    let is_gone =
+        matches!(decision, Decision::Delete { .. } | Decision::RemoveFinalizer) && outcome == AdminOutcome::Done;
+    if is_gone {
+        set_finalizer(client, &group.metadata, false).await?;
+    }
+    Ok((outcome, is_gone))
 }
 
 /// Returns whether the object has the operator's finalizer.
