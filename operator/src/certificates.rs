@@ -37,11 +37,7 @@ const CA_FILE: &str = "ca.crt";
 pub(crate) enum Error {
     /// Reading an object failed.
     #[error("read {name}")]
-    Read {
-        name: String,
-        #[source]
-        source: kube::Error,
-    },
+    Read { name: String, source: kube::Error },
     /// Writing an object failed.
     #[error(transparent)]
     Write(write::Error),

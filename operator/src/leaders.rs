@@ -65,11 +65,7 @@ enum Error {
     #[error("watch the leader: {0}")]
     Watch(String),
     #[error("{step}")]
-    Kube {
-        step: &'static str,
-        #[source]
-        source: kube::Error,
-    },
+    Kube { step: &'static str, source: kube::Error },
     #[error("write")]
     Write(#[from] WriteFailure),
 }

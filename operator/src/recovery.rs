@@ -20,7 +20,7 @@ use kube::{Client, Resource as _, ResourceExt as _};
 
 use crate::events::publish;
 use crate::identity::OperatorIdentity;
-use crate::kube_api::{ClientExt as _, ignore_status};
+use crate::kube_api::{ClientExt as _, ignore_status, list_readable};
 use crate::reconcile_error::Error;
 use crate::{observe, status};
 
@@ -98,11 +98,11 @@ pub(crate) async fn reconcile(
 /// Returns the statuses of the Cluster's other Recoveries.
 async fn others(client: &Client, recovery: &Recovery) -> Result<Vec<RecoveryStatus>, kube::Error> {
     let namespace = recovery.namespace().unwrap_or_default();
-    let all = client.api::<DeserializeGuard<Recovery>>(&namespace).list(&ListParams::default()).await?;
+    let all = list_readable::<Recovery>(client, &namespace, &ListParams::default()).await?;
     let is_other = |other: &Recovery| {
         other.metadata.uid != recovery.metadata.uid && other.spec.cluster_ref == recovery.spec.cluster_ref
     };
-    Ok(all.into_iter().filter_map(|other| other.0.ok().filter(is_other)?.status).collect())
+    Ok(all.into_iter().filter(is_other).filter_map(|other| other.status).collect())
 }
 
 /// Deletes a lost member's claim and pod, without waiting for its node to confirm. The replacement starts with an empty

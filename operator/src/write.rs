@@ -21,7 +21,6 @@ const ATTEMPTS_MAX: u32 = 3;
 #[error("write {what}")]
 pub(crate) struct Error {
     what: String,
-    #[source]
     source: kube::Error,
 }
 

@@ -11,10 +11,10 @@ use coterie_operator_core::ownership::{self, Owner, Ownership};
 use k8s_openapi::api::core::v1::{Node, Pod as PodObject};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
-use kube::core::{DeserializeGuard, Selector, SelectorExt as _};
+use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
 
-use crate::kube_api::{ClientExt as _, is_status};
+use crate::kube_api::{ClientExt as _, is_status, list_readable};
 
 /// How many nodes are read to find one that could take a voter. Node objects are large, and there may be thousands.
 const CANDIDATES_MAX: u32 = 50;
@@ -76,10 +76,9 @@ pub(super) async fn oldest_group(
     if !default_group::is_ambiguous(cluster, view) {
         return Ok(None);
     }
-    let all = client.api::<DeserializeGuard<PartitionGroup>>(&cluster.namespace).list(&ListParams::default()).await?;
+    let all = list_readable::<PartitionGroup>(client, &cluster.namespace, &ListParams::default()).await?;
     let own = all
         .iter()
-        .filter_map(|group| group.0.as_ref().ok())
         .filter(|group| group.spec.cluster_ref.name == cluster.name && view.group(group.group_name()).is_some());
     Ok(own.min_by_key(|group| group.creation_timestamp()).map(|group| group.group_name().to_owned()))
 }
