@@ -11,14 +11,12 @@
 //! ```
 //! Dropping the cluster kills its processes. If this process is killed, the [`reaper`] kills them.
 
-pub use error::Error;
 pub use member::LocalMember;
 pub use plan::{ApiPorts, Configure, HomeDir, PARTITION_GROUP, Plan, sharded_groups, standard_groups};
 pub use ready::READY_TIMEOUT;
 pub(crate) use sidecar::find_working_sidecar;
 
 mod certificates;
-mod error;
 mod files;
 mod member;
 mod plan;
@@ -37,6 +35,7 @@ use std::process::ExitStatus;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result, bail};
 use coterie_core::certificate::sidecar_names;
 use coterie_core::config::builder::{Builder, Member, Profile, Security};
 use coterie_core::registry::MemberKind;
@@ -72,20 +71,20 @@ pub struct LocalCluster {
 
 impl LocalCluster {
     /// Starts `members` members and waits until all are ready.
-    pub async fn start(members: usize) -> Result<Self, Error> {
+    pub async fn start(members: usize) -> Result<Self> {
         let cluster = Self::prepare(&Plan::new(members))?;
         cluster.start_all().await?;
         Ok(cluster)
     }
 
     /// Starts the members of a prepared cluster, and waits until all are ready.
-    pub(crate) async fn start_all(&self) -> Result<(), Error> {
+    pub(crate) async fn start_all(&self) -> Result<()> {
         (0..self.members().len()).try_for_each(|index| self.spawn(index))?;
         self.wait_ready(READY_TIMEOUT).await
     }
 
     /// Writes the cluster's certificates and configuration files, without starting a process.
-    pub fn prepare(plan: &Plan) -> Result<Self, Error> {
+    pub fn prepare(plan: &Plan) -> Result<Self> {
         let sidecar = sidecar::find(plan.sidecar.as_deref())?;
         let (home, temporary) = create_home(&plan.home)?;
         let authority = Authority::create(&home)?;
@@ -128,7 +127,7 @@ impl LocalCluster {
         label: &str,
         name: &str,
         configure: impl FnOnce(&LocalMember, Builder) -> Builder,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         let index = self.members().len();
         let member = LocalMember {
             directory: self.home.join(label),
@@ -146,14 +145,14 @@ impl LocalCluster {
         name: &str,
         identity: &ClientIdentity,
         configure: impl FnOnce(Builder) -> Builder,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         let index = self.add(name, name, |_, builder| configure(builder.profile(Profile::Client)))?;
         self.issue_client_certificate(index, Some(identity))?;
         Ok(index)
     }
 
     /// Replaces a client sidecar's certificate with one that is bound to its name.
-    pub fn issue_client_certificate(&self, index: usize, identity: Option<&ClientIdentity>) -> Result<(), Error> {
+    pub fn issue_client_certificate(&self, index: usize, identity: Option<&ClientIdentity>) -> Result<()> {
         let client = self.member(index);
         self.authority.issue(sidecar_names(certificates::CLIENT_DNS_NAME, &client.name, identity), &client.directory)
     }
@@ -222,12 +221,12 @@ impl LocalCluster {
     }
 
     /// Starts a member's process, without waiting for it to become ready.
-    pub fn spawn(&self, index: usize) -> Result<(), Error> {
+    pub fn spawn(&self, index: usize) -> Result<()> {
         self.spawn_with(index, &self.sidecar)
     }
 
     /// Starts a member like [`LocalCluster::spawn`], with another sidecar binary.
-    pub fn spawn_with(&self, index: usize, sidecar: &Path) -> Result<(), Error> {
+    pub fn spawn_with(&self, index: usize, sidecar: &Path) -> Result<()> {
         let process = Process::spawn(
             sidecar,
             self.log_level.as_deref(),
@@ -240,12 +239,12 @@ impl LocalCluster {
     }
 
     /// Kills a member (SIGKILL), and waits until it has exited. Does nothing if it is not running.
-    pub fn kill(&self, index: usize) -> Result<(), Error> {
+    pub fn kill(&self, index: usize) -> Result<()> {
         locked(&self.processes)[index].take().map_or(Ok(()), Process::kill)
     }
 
     /// Stops a member (SIGTERM, and SIGKILL after [`STOP_GRACE`]), and waits until it has exited.
-    pub async fn stop(&self, index: usize) -> Result<Option<ExitStatus>, Error> {
+    pub async fn stop(&self, index: usize) -> Result<Option<ExitStatus>> {
         let process = locked(&self.processes)[index].take();
         match process {
             Some(process) => process.stop(STOP_GRACE).await.map(Some),
@@ -254,19 +253,19 @@ impl LocalCluster {
     }
 
     /// Kills a member if it is running, starts it, and waits until it is ready.
-    pub async fn restart(&self, index: usize) -> Result<(), Error> {
+    pub async fn restart(&self, index: usize) -> Result<()> {
         self.kill(index)?;
         self.spawn(index)?;
         self.wait_member(index, READY_TIMEOUT).await
     }
 
     /// Freezes a member (SIGSTOP).
-    pub fn pause(&self, index: usize) -> Result<(), Error> {
+    pub fn pause(&self, index: usize) -> Result<()> {
         self.signal(index, rustix::process::Signal::STOP)
     }
 
     /// Resumes a frozen member (SIGCONT).
-    pub fn resume(&self, index: usize) -> Result<(), Error> {
+    pub fn resume(&self, index: usize) -> Result<()> {
         self.signal(index, rustix::process::Signal::CONT)
     }
 
@@ -277,7 +276,7 @@ impl LocalCluster {
 
     /// Waits until every running member is ready: `/readyz` passes, the member has joined the cluster, and every
     /// partition that it knows has a leader.
-    pub async fn wait_ready(&self, timeout: Duration) -> Result<(), Error> {
+    pub async fn wait_ready(&self, timeout: Duration) -> Result<()> {
         let running: Vec<usize> = locked(&self.processes)
             .iter()
             .enumerate()
@@ -290,7 +289,7 @@ impl LocalCluster {
     }
 
     /// Waits until one member is ready; see [`LocalCluster::wait_ready`].
-    pub async fn wait_member(&self, index: usize, timeout: Duration) -> Result<(), Error> {
+    pub async fn wait_member(&self, index: usize, timeout: Duration) -> Result<()> {
         let member = self.member(index);
         let start = Instant::now();
         loop {
@@ -300,18 +299,18 @@ impl LocalCluster {
             };
             if let Some(status) = self.exit_status(index) {
                 let log = ready::log_tail(&self.logs(index));
-                return Err(Error::Ended { member: member.name.clone(), status, log });
+                bail!("{} exited with {status}; its log ends with:\n{log}", member.name);
             }
             if start.elapsed() > timeout {
                 let log = ready::log_tail(&self.logs(index));
-                return Err(Error::NotReady { member: member.name.clone(), waited: start.elapsed(), why, log });
+                bail!("{} was not ready after {:?}: {why}; its log ends with:\n{log}", member.name, start.elapsed());
             }
             tokio::time::sleep(ready::POLL_INTERVAL).await;
         }
     }
 
     /// Stops all running members concurrently, and returns their exit statuses.
-    pub async fn stop_all(&self) -> Result<Vec<ExitStatus>, Error> {
+    pub async fn stop_all(&self) -> Result<Vec<ExitStatus>> {
         let processes: Vec<Process> = locked(&self.processes).iter_mut().filter_map(Option::take).collect();
         for process in &processes {
             process.signal(rustix::process::Signal::CONT)?;
@@ -343,7 +342,7 @@ impl LocalCluster {
         self.declared.iter().cloned().fold(builder, Builder::member)
     }
 
-    fn write_files(&self, member: &LocalMember, builder: &Builder) -> Result<(), Error> {
+    fn write_files(&self, member: &LocalMember, builder: &Builder) -> Result<()> {
         create_private_directory(&member.directory)?;
         // An invalid configuration declares nothing. The sidecar reports the error when it starts.
         let config = builder.build();
@@ -368,7 +367,7 @@ impl LocalCluster {
         running_members.filter_map(|(member, _)| groups.get(&member.name)).flatten().cloned().collect()
     }
 
-    fn signal(&self, index: usize, signal: rustix::process::Signal) -> Result<(), Error> {
+    fn signal(&self, index: usize, signal: rustix::process::Signal) -> Result<()> {
         locked(&self.processes)[index].as_ref().map_or(Ok(()), |process| process.signal(signal))
     }
 }
@@ -388,35 +387,34 @@ impl std::fmt::Debug for LocalCluster {
     }
 }
 
-fn create_home(home: &HomeDir) -> Result<(PathBuf, Option<tempfile::TempDir>), Error> {
+fn create_home(home: &HomeDir) -> Result<(PathBuf, Option<tempfile::TempDir>)> {
     let temporary = || {
         let create = |parent: PathBuf| {
             let permissions = fs::Permissions::from_mode(DIRECTORY_MODE);
             let created = tempfile::Builder::new().prefix("coterie-").permissions(permissions).tempdir_in(&parent);
-            created.map_err(|source| Error::File { what: "create a directory in", path: parent, source })
+            created.with_context(|| format!("create a directory in {}", parent.display()))
         };
         let directory = create(std::env::temp_dir())?;
         // A socket's path has at most 103 bytes on macOS and 107 on Linux. Without its socket, a member serves only TCP.
         let has_room = SocketAddr::from_pathname(directory.path().join(LONGEST_SOCKET)).is_ok();
-        Ok(if has_room { directory } else { create("/tmp".into()).unwrap_or(directory) })
+        anyhow::Ok(if has_room { directory } else { create("/tmp".into()).unwrap_or(directory) })
     };
     match home {
         HomeDir::Temporary => temporary().map(|directory| (directory.path().to_owned(), Some(directory))),
         HomeDir::TemporaryKept => temporary().map(|directory| (directory.keep(), None)),
         HomeDir::At(path) => {
             create_directory(path)?;
-            let path =
-                path.canonicalize().map_err(|source| Error::File { what: "find", path: path.clone(), source })?;
+            let path = path.canonicalize().with_context(|| format!("find {}", path.display()))?;
             Ok((path, None))
         }
     }
 }
 
-fn allocate_member(home: &Path, name: &str, api_ports: ApiPorts, index: usize) -> Result<LocalMember, Error> {
+fn allocate_member(home: &Path, name: &str, api_ports: ApiPorts, index: usize) -> Result<LocalMember> {
     let (api_port, health_port) = match api_ports {
         ApiPorts::Free => (ports::free()?, ports::free()?),
         ApiPorts::From(first) => {
-            let api = u16::try_from(usize::from(first) + 10 * index).map_err(|_| Error::NoPort)?;
+            let api = u16::try_from(usize::from(first) + 10 * index).ok().context(ports::NO_PORT)?;
             (ports::check(api)?, ports::check(api.saturating_add(2))?)
         }
     };

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
-use super::error::Error;
+use anyhow::{Result, bail, ensure};
 
 /// The range lies below the ephemeral ports of outgoing connections, so that a restarting member finds its port still
 /// free.
@@ -17,6 +17,8 @@ const BLOCK_PORTS: u16 = 30;
 const BLOCKS: u16 = 400;
 /// A process that starts many clusters gives up its oldest block beyond this number.
 const RESERVED_BLOCKS_MAX: usize = 120;
+
+pub(super) const NO_PORT: &str = "no free port was found";
 
 struct PortAllocator {
     block: u16,
@@ -29,7 +31,7 @@ impl PortAllocator {
         Self { block: block % BLOCKS, unused: 0..0, reservations: VecDeque::new() }
     }
 
-    fn allocate(&mut self) -> Result<u16, Error> {
+    fn allocate(&mut self) -> Result<u16> {
         for _ in 0..=BLOCKS {
             if let Some(port) = self.unused.find(|port| is_free(*port)) {
                 return Ok(port);
@@ -43,12 +45,12 @@ impl PortAllocator {
                 self.unused = first..first + BLOCK_PORTS;
             }
         }
-        Err(Error::NoPort)
+        bail!(NO_PORT)
     }
 }
 
 /// Returns a free port that neither this process nor another one has been given.
-pub fn free() -> Result<u16, Error> {
+pub fn free() -> Result<u16> {
     static ALLOCATOR: Mutex<Option<PortAllocator>> = Mutex::new(None);
     let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
     // The clients of a cluster that has just stopped may still call its ports, so each process starts elsewhere.
@@ -56,8 +58,12 @@ pub fn free() -> Result<u16, Error> {
 }
 
 /// Returns the port if it is free.
-pub(super) fn check(port: u16) -> Result<u16, Error> {
-    if is_free(port) { Ok(port) } else { Err(Error::Port { port }) }
+pub(super) fn check(port: u16) -> Result<u16> {
+    ensure!(
+        is_free(port),
+        "port {port} is in use; choose another with --api-port, or let --api-port 0 pick free ports"
+    );
+    Ok(port)
 }
 
 fn is_free(port: u16) -> bool {

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
-use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -10,9 +9,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::error::Error;
 use super::files::FILE_MODE;
 use super::member::LocalMember;
 use super::reaper::Reaper;
@@ -31,11 +30,11 @@ impl Process {
         variables: &[(String, String)],
         member: Arc<LocalMember>,
         reaper: Arc<Reaper>,
-    ) -> Result<Self, Error> {
-        let failed = |source| Error::Process { what: "start", member: member.name.clone(), source };
-        let log =
-            OpenOptions::new().create(true).append(true).mode(FILE_MODE).open(member.log_file()).map_err(failed)?;
-        let stderr = log.try_clone().map_err(failed)?;
+    ) -> Result<Self> {
+        let action = || format!("start {}", member.name);
+        let log = OpenOptions::new().create(true).append(true).mode(FILE_MODE).open(member.log_file());
+        let log = log.with_context(action)?;
+        let stderr = log.try_clone().with_context(action)?;
         let mut command = Command::new(sidecar);
         command.arg("run").arg("--config").arg(member.config_file());
         // Only the configuration file configures the sidecar. It keeps the log level, the threads, the export of
@@ -57,7 +56,7 @@ impl Process {
         command.envs(log_level.map(|level| ("COTERIE_LOG", level))).envs(variables.iter().cloned());
         // In its own process group, the sidecar does not get Ctrl-C. The launcher does, and stops it gracefully.
         command.process_group(0).stdin(Stdio::null()).stdout(log).stderr(stderr);
-        let child = command.spawn().map_err(failed)?;
+        let child = command.spawn().with_context(action)?;
         reaper.add(child.id());
         Ok(Self { child, member, reaper })
     }
@@ -66,12 +65,12 @@ impl Process {
         self.child.id()
     }
 
-    pub(super) fn signal(&self, signal: Signal) -> Result<(), Error> {
+    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_child(&self.child);
         match kill_process(pid, signal) {
             // SRCH means that the process has already exited.
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-            Err(source) => Err(self.failed("signal", source.into())),
+            Err(error) => Err(std::io::Error::from(error)).with_context(|| format!("signal {}", self.member.name)),
         }
     }
 
@@ -80,19 +79,19 @@ impl Process {
         self.child.try_wait().ok().flatten()
     }
 
-    pub(super) fn kill(mut self) -> Result<(), Error> {
-        self.child.kill().map_err(|source| self.failed("kill", source))?;
+    pub(super) fn kill(mut self) -> Result<()> {
+        self.child.kill().with_context(|| format!("kill {}", self.member.name))?;
         self.wait().map(|_| ())
     }
 
     /// Sends SIGTERM, and SIGKILL after `grace`.
-    pub(super) async fn stop(mut self, grace: Duration) -> Result<ExitStatus, Error> {
+    pub(super) async fn stop(mut self, grace: Duration) -> Result<ExitStatus> {
         self.signal(Signal::CONT)?;
         self.signal(Signal::TERM)?;
         let start = Instant::now();
         while self.exit_status().is_none() {
             if start.elapsed() >= grace {
-                self.child.kill().map_err(|source| self.failed("kill", source))?;
+                self.child.kill().with_context(|| format!("kill {}", self.member.name))?;
                 break;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -100,13 +99,9 @@ impl Process {
         self.wait()
     }
 
-    fn wait(&mut self) -> Result<ExitStatus, Error> {
-        let status = self.child.wait().map_err(|source| self.failed("wait for", source))?;
+    fn wait(&mut self) -> Result<ExitStatus> {
+        let status = self.child.wait().with_context(|| format!("wait for {}", self.member.name))?;
         self.reaper.remove(self.child.id());
         Ok(status)
-    }
-
-    fn failed(&self, what: &'static str, source: io::Error) -> Error {
-        Error::Process { what, member: self.member.name.clone(), source }
     }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Mutex, MutexGuard};
 
-use super::error::Error;
+use anyhow::{Context as _, Result};
 
 const SCRIPT: &str = r#"
 trap '' INT TERM HUP
@@ -36,15 +36,13 @@ pub(crate) struct Reaper {
 
 impl Reaper {
     /// Starts the reaper, which deletes `directory` at the end.
-    pub(super) fn start(directory: Option<&Path>) -> Result<Self, Error> {
+    pub(super) fn start(directory: Option<&Path>) -> Result<Self> {
         let mut command = Command::new("sh");
         command.args(["-c", SCRIPT, "coterie-reaper"]).args(directory);
-        let failed =
-            |source| Error::Process { what: "start sh to clean up after", member: "the cluster".into(), source };
         // In its own process group, the reaper does not get Ctrl-C.
         let spawned =
             command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let mut child = spawned.map_err(failed)?;
+        let mut child = spawned.context("start sh to clean up after the cluster")?;
         Ok(Self { pipe: Mutex::new(child.stdin.take()), child })
     }
 

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use rustix::io::Errno;
 
-use super::error::Error;
 use crate::invocation;
 use crate::output::log;
 
@@ -17,22 +17,42 @@ const VARIABLE: &str = "COTERIE_SIDECAR";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// How long the sidecar may take to print its version on a busy machine.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How to get a sidecar, for each way in which this program is installed.
+const GET_SIDECAR: &str = concat!(
+    "A local cluster needs the program coterie-sidecar ",
+    env!("CARGO_PKG_VERSION"),
+    ". Put it next to this program, or pass --sidecar PATH. To get it:\n",
+    "  - the release archive contains both programs, and the installer installs both\n",
+    "  - after `cargo install`, install the package coterie-sidecar in the same way\n",
+    "  - in a checkout, run `cargo build --bin coterie-sidecar`",
+);
 
 /// Finds the sidecar binary: the named one, else COTERIE_SIDECAR, else the one next to this binary, else the one in PATH.
-pub(super) fn find(named: Option<&Path>) -> Result<PathBuf, Error> {
+pub(super) fn find(named: Option<&Path>) -> Result<PathBuf> {
     let variable = std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(|path| (path.into(), VARIABLE));
     let found = match named.map(|path| (path.to_owned(), "--sidecar")).or(variable) {
         Some((path, _)) if path.is_file() => path,
-        Some((path, setting)) => return Err(Error::SidecarPath { setting, path }),
+        Some((path, setting)) => {
+            bail!(
+                "{setting} names {}, which is not a file; give the path of the program coterie-sidecar",
+                path.display()
+            )
+        }
         None => {
             let beside = own_directory();
             let directories = beside.iter().cloned().chain(invocation::search_path());
             let found = directories.map(|directory| directory.join(BINARY)).find(|path| path.is_file());
-            found.ok_or_else(|| Error::Sidecar { beside: beside.unwrap_or_default() })?
+            found.with_context(|| {
+                format!(
+                    "coterie-sidecar was not found next to this program ({}) or in PATH ({})\n{GET_SIDECAR}",
+                    beside.unwrap_or_default().display(),
+                    std::env::var_os("PATH").unwrap_or_default().display()
+                )
+            })?
         }
     };
     // A path without a slash would be looked up in PATH when it is started.
-    std::path::absolute(&found).map_err(|source| Error::File { what: "find", path: found, source })
+    std::path::absolute(&found).with_context(|| format!("find {}", found.display()))
 }
 
 /// Returns the directory of this binary. For one of Cargo's tests or examples, it is the directory of the programs.
@@ -49,9 +69,10 @@ fn own_directory() -> Option<PathBuf> {
 
 /// Finds the sidecar binary like [`find`], and checks that it runs. Another version only causes a warning, because users
 /// try upgrades with it.
-pub(crate) async fn find_working_sidecar(named: Option<&Path>) -> Result<PathBuf, Error> {
+pub(crate) async fn find_working_sidecar(named: Option<&Path>) -> Result<PathBuf> {
     let path = find(named)?;
-    let version = version(&path).await.map_err(|cause| Error::SidecarUnusable { path: path.clone(), cause })?;
+    let unusable = |cause: String| anyhow!("cannot run the sidecar {}: {cause}\n{GET_SIDECAR}", path.display());
+    let version = version(&path).await.map_err(unusable)?;
     if version != VERSION {
         log(format_args!(
             "warning: {} is version {version}, but this program is {VERSION}; if the cluster does not start, install \

@@ -35,7 +35,7 @@ pub(super) async fn run(cluster: &LocalCluster, delay: Duration, format: Format)
             } else if outage.since.take_if(|since| since.elapsed() >= outage.delay).is_none() {
                 continue;
             } else if let Err(error) = cluster.spawn(index) {
-                (format!("{:#}", anyhow::Error::from(error)), true)
+                (format!("{error:#}"), true)
             } else {
                 let pid = cluster.pid(index).unwrap_or_default();
                 let restarted = json!({"event": "restarted", "member": name, "pid": pid});
