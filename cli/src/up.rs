@@ -69,7 +69,9 @@ pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
     let mut shutdown = Signals::listen(&SHUTDOWN)?;
     let start = Instant::now();
     let mut cluster = LocalCluster::prepare(&plan(&args, sidecar))?;
-    cluster.set_log_level(args.log_level.clone());
+    if let Some(level) = &args.log_level {
+        cluster.set_variable("COTERIE_LOG", level);
+    }
     tokio::select! {
         started = Box::pin(start_sidecars(&cluster, &args)) => started?,
         _ = shutdown.next() => return stop(&cluster, args.members, format).await,

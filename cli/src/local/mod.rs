@@ -32,7 +32,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -40,12 +40,13 @@ use coterie_core::certificate::sidecar_names;
 use coterie_core::config::builder::{Builder, Member, Profile, Security};
 use coterie_core::registry::MemberKind;
 use coterie_core::tenancy::ClientIdentity;
+use futures_util::future::join_all;
 
 use crate::admin::{AdminAccess, MEMBER_DNS_NAME};
 use certificates::Authority;
 use files::{DIRECTORY_MODE, create_directory, create_private_directory, write_file};
 use process::Process;
-use reaper::{Reaper, locked};
+use reaper::Reaper;
 
 /// How long a member may take to stop before it is killed: slightly more than its graceful shutdown (20 s).
 pub const STOP_GRACE: Duration = Duration::from_secs(25);
@@ -58,7 +59,6 @@ pub struct LocalCluster {
     /// Deletes the temporary directory; `None` if the directory is kept.
     _temporary: Option<tempfile::TempDir>,
     sidecar: PathBuf,
-    log_level: Option<String>,
     variables: Vec<(String, String)>,
     authority: Authority,
     declared: Vec<Member>,
@@ -100,7 +100,6 @@ impl LocalCluster {
             home,
             _temporary: temporary,
             sidecar,
-            log_level: None,
             variables: Vec::new(),
             authority,
             declared,
@@ -160,11 +159,6 @@ impl LocalCluster {
     /// Sets an environment variable of members that start afterwards.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.push((name.to_owned(), value.to_owned()));
-    }
-
-    /// Sets the log level of members that start afterwards. `None`: they inherit `COTERIE_LOG`.
-    pub fn set_log_level(&mut self, level: Option<String>) {
-        self.log_level = level;
     }
 
     /// Returns a member's process ID; `None` if it was not started.
@@ -227,13 +221,7 @@ impl LocalCluster {
 
     /// Starts a member like [`LocalCluster::spawn`], with another sidecar binary.
     pub fn spawn_with(&self, index: usize, sidecar: &Path) -> Result<()> {
-        let process = Process::spawn(
-            sidecar,
-            self.log_level.as_deref(),
-            &self.variables,
-            self.member(index),
-            self.reaper.clone(),
-        )?;
+        let process = Process::spawn(sidecar, &self.variables, self.member(index), self.reaper.clone())?;
         locked(&self.processes)[index] = Some(process);
         Ok(())
     }
@@ -277,11 +265,8 @@ impl LocalCluster {
     /// Waits until every running member is ready: `/readyz` passes, the member has joined the cluster, and every
     /// partition that it knows has a leader.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<()> {
-        let running: Vec<usize> = locked(&self.processes)
-            .iter()
-            .enumerate()
-            .filter_map(|(index, process)| process.as_ref().map(|_| index))
-            .collect();
+        let count = locked(&self.processes).len();
+        let running: Vec<usize> = (0..count).filter(|index| self.pid(*index).is_some()).collect();
         for index in running {
             self.wait_member(index, timeout).await?;
         }
@@ -312,16 +297,8 @@ impl LocalCluster {
     /// Stops all running members concurrently, and returns their exit statuses.
     pub async fn stop_all(&self) -> Result<Vec<ExitStatus>> {
         let processes: Vec<Process> = locked(&self.processes).iter_mut().filter_map(Option::take).collect();
-        for process in &processes {
-            process.signal(rustix::process::Signal::CONT)?;
-            process.signal(rustix::process::Signal::TERM)?;
-        }
-        let mut ended = Vec::new();
-        let start = Instant::now();
-        for process in processes {
-            ended.push(process.stop(STOP_GRACE.saturating_sub(start.elapsed())).await?);
-        }
-        Ok(ended)
+        let stops = join_all(processes.into_iter().map(|process| process.stop(STOP_GRACE)));
+        stops.await.into_iter().collect()
     }
 
     /// Returns a member's configuration without any partition group.
@@ -381,10 +358,9 @@ impl Drop for LocalCluster {
     }
 }
 
-impl std::fmt::Debug for LocalCluster {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LocalCluster").field("home", &self.home).field("members", &self.members).finish_non_exhaustive()
-    }
+/// Locks a mutex and ignores poisoning, because no update behind these locks can be left half done.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn create_home(home: &HomeDir) -> Result<(PathBuf, Option<tempfile::TempDir>)> {

@@ -26,7 +26,6 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn spawn(
         sidecar: &Path,
-        log_level: Option<&str>,
         variables: &[(String, String)],
         member: Arc<LocalMember>,
         reaper: Arc<Reaper>,
@@ -53,7 +52,7 @@ impl Process {
             command.env_remove(name);
         }
         command.env("COTERIE_API_OWN_USER", "true");
-        command.envs(log_level.map(|level| ("COTERIE_LOG", level))).envs(variables.iter().cloned());
+        command.envs(variables.iter().cloned());
         // In its own process group, the sidecar does not get Ctrl-C. The launcher does, and stops it gracefully.
         command.process_group(0).stdin(Stdio::null()).stdout(log).stderr(stderr);
         let child = command.spawn().with_context(action)?;

@@ -7,8 +7,7 @@
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Mutex, MutexGuard};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result};
 
@@ -29,10 +28,7 @@ fi
 "#;
 
 /// The shell process that cleans up.
-pub(crate) struct Reaper {
-    pipe: Mutex<Option<ChildStdin>>,
-    child: Child,
-}
+pub(crate) struct Reaper(Child);
 
 impl Reaper {
     /// Starts the reaper, which deletes `directory` at the end.
@@ -42,8 +38,7 @@ impl Reaper {
         // In its own process group, the reaper does not get Ctrl-C.
         let spawned =
             command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let mut child = spawned.context("start sh to clean up after the cluster")?;
-        Ok(Self { pipe: Mutex::new(child.stdin.take()), child })
+        spawned.map(Self).context("start sh to clean up after the cluster")
     }
 
     /// Registers a process to be killed if this process dies.
@@ -57,21 +52,17 @@ impl Reaper {
     }
 
     fn send(&self, line: &str) {
-        if let Some(pipe) = locked(&self.pipe).as_mut() {
+        // A pipe takes so short a line in one piece, so threads need no lock.
+        if let Some(mut pipe) = self.0.stdin.as_ref() {
             // If the reaper itself was killed, dropping the cluster still cleans up.
             let _ = pipe.write_all(line.as_bytes());
         }
     }
 }
 
-/// Locks a mutex and ignores poisoning, because no update behind these locks can be left half done.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
 impl Drop for Reaper {
     fn drop(&mut self) {
-        locked(&self.pipe).take();
-        let _ = self.child.wait();
+        // The wait closes the pipe first.
+        let _ = self.0.wait();
     }
 }
