@@ -89,9 +89,7 @@ pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
     // In `coterie lead -- sudo backup`, clap takes `sudo` for the group.
     let lacks_group = std::env::args_os().nth_back(args.command.len() + 1).is_some_and(|word| word == "--");
     anyhow::ensure!(!lacks_group, "the group is missing; use `coterie lead GROUP -- COMMAND`");
-    if let Err(error) = program::check(&args.command[0]) {
-        return Ok(program::report(&args.command[0], &error));
-    }
+    program::check(&args.command[0])?;
     let mut shutdown = supervised::prepare()?;
 
     let partition_group = args.partition_group.as_deref().unwrap_or_default();

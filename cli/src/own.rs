@@ -93,9 +93,7 @@ fn shard_count() -> clap::builder::RangedI64ValueParser<u32> {
 
 /// Runs until a shutdown signal or a permanent error. Returns the exit status.
 pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
-    if let Err(error) = program::check(&args.command[0]) {
-        return Ok(program::report(&args.command[0], &error));
-    }
+    program::check(&args.command[0])?;
     let mut shutdown = supervised::prepare()?;
     let owner = Arc::new(ShardCommands { args, supervisors: Supervisors::start()?, stopped: Mutex::default() });
     let (args, commands) = (&owner.args, owner.clone());

@@ -10,13 +10,17 @@ use std::process::{Child, Command};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-use crate::output::log;
+use crate::exit;
 
 /// Linux reads this much of a script to find its interpreter.
 const SHEBANG_BYTES_MAX: u64 = 256;
 
 /// Checks that the program exists and is executable, searching as execvp(3) does.
-pub(crate) fn check(program: &OsStr) -> io::Result<()> {
+pub(crate) fn check(program: &OsStr) -> anyhow::Result<()> {
+    search(program).map_err(|error| cannot_run(program, &error))
+}
+
+fn search(program: &OsStr) -> io::Result<()> {
     if program.as_encoded_bytes().contains(&b'/') {
         return check_file(program.as_ref());
     }
@@ -62,8 +66,8 @@ pub(super) fn spawn(command: &[OsString]) -> io::Result<Child> {
     }
 }
 
-/// Logs why the program cannot start, and returns the exit status that a shell has for it.
-pub(crate) fn report(program: &OsStr, error: &io::Error) -> u8 {
-    log(format_args!("cannot run `{}`: {error}", program.display()));
-    if error.kind() == ErrorKind::NotFound { 127 } else { 126 }
+/// Says why the program cannot start, with the exit status that a shell has for it.
+pub(super) fn cannot_run(program: &OsStr, error: &io::Error) -> anyhow::Error {
+    let status = if error.kind() == ErrorKind::NotFound { 127 } else { 126 };
+    exit::with(status, format!("cannot run `{}`: {error}", program.display()))
 }

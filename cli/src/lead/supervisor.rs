@@ -110,10 +110,8 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
         return Ok(signals::exit_status(Signal::KILL.as_raw()));
     }
 
-    let pid = match program::spawn(&args.command) {
-        Ok(child) => Pid::from_child(&child),
-        Err(error) => return Ok(program::report(&args.command[0], &error)),
-    };
+    let spawned = program::spawn(&args.command).map(|child| Pid::from_child(&child));
+    let pid = spawned.map_err(|error| program::cannot_run(&args.command[0], &error))?;
     let has_terminal = !args.background && std::fs::File::open("/dev/tty").is_ok();
     let stopped_since = &Cell::new(None);
     let mut tree = ProcessTree { pid, lead, signals, has_terminal, terminal: None, stopped_since, status: None };

@@ -104,9 +104,7 @@ impl Grant {
 
 /// Runs until the command has exited or is skipped, or a shutdown signal arrives. Returns the exit status.
 pub(super) async fn run(client: &Client, partition_group: &str, args: Args) -> anyhow::Result<u8> {
-    if let Err(error) = program::check(&args.command[0]) {
-        return Ok(program::report(&args.command[0], &error));
-    }
+    program::check(&args.command[0])?;
     let (mut shutdown, lock) = (supervised::prepare()?, &args.lock);
     let granted = tokio::select! {
         biased;

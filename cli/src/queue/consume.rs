@@ -87,10 +87,8 @@ pub(super) struct Args {
 
 /// Runs until a shutdown signal, the last of `--count`, or a failure. Returns the exit status.
 pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Result<u8> {
-    if let Some(program) = args.command.first()
-        && let Err(error) = program::check(program)
-    {
-        return Ok(program::report(program, &error));
+    if let Some(program) = args.command.first() {
+        program::check(program)?;
     }
     // A worker waits for a missing sidecar or group, which would hide a wrong address or name.
     group.client().status().await?;
