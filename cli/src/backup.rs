@@ -9,6 +9,7 @@ use coterie_core::{generation, validate};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
+use crate::kubernetes::restore::Source;
 use crate::output::{Format, log};
 use crate::signals::{SHUTDOWN, Signals};
 
@@ -127,7 +128,8 @@ pub async fn inspect(InspectArgs { backup, encryption }: InspectArgs, format: Fo
 
 /// Runs `coterie restore`.
 pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
-    let RestoreArgs { backup, latest, timeline, trial, keep_expired, accept_clock, encryption, access, .. } = args;
+    let RestoreArgs { source, encryption, access, .. } = args;
+    let Source { backup, latest, timeline, trial, accept_clock, keep_expired } = source;
     let Location { mut store, name } = Location::parse(&backup)?;
     let name = if latest {
         ensure!(name.is_none(), "--latest needs a directory, not a backup's name");

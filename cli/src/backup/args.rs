@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use coterie_backup::{Members, Passphrase};
-use coterie_core::timeline::Timeline;
 use serde_json::Value;
 
 use crate::admin::AdminAccess;
@@ -59,24 +58,8 @@ pub struct InspectArgs {
 /// On Kubernetes, it creates the Cluster of --filename with `spec.bootstrap.backup`, and waits until that is Ready.
 #[derive(clap::Args, Debug)]
 pub struct RestoreArgs {
-    /// The path or URL of a backup. On Kubernetes: a Backup's name, a URL, or `pvc://CLAIM/PATH`.
-    pub(super) backup: String,
-    /// Takes a directory, and restores its newest backup. All backups there must be of one cluster.
-    #[arg(long)]
-    pub(super) latest: bool,
-    /// The timeline of the restored cluster, up to 1023. Give it only if an earlier release has restored this data, and its
-    /// file `timeline-NUMBER` is not beside the backup: the number must then be above that. Default: the next one.
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(Timeline::MAX.0)))]
-    pub(super) timeline: Option<u32>,
-    /// Only tries the backup, and writes no record of the restore beside it.
-    #[arg(long)]
-    pub(super) trial: bool,
-    /// Restores even if the members' clock is plainly wrong. Terms and tokens may then repeat those of another restore.
-    #[arg(long)]
-    pub(super) accept_clock: bool,
-    /// Gives each entry and task the time that it had left at the backup, even if it has expired since.
-    #[arg(long)]
-    pub(super) keep_expired: bool,
+    #[command(flatten)]
+    pub(super) source: kubernetes::restore::Source,
     /// Leaves out the entries whose time to live has passed since the backup, by the wall clock. This is the default.
     #[arg(long, conflicts_with = "keep_expired")]
     drop_expired: bool,
@@ -180,15 +163,7 @@ impl RestoreArgs {
     /// Like [`BackupArgs::on_kubernetes`].
     pub fn on_kubernetes(&self, outer: &kubernetes::Options) -> Result<Option<kubernetes::Command>, &'static str> {
         let has_options = outer.is_given() || self.kubernetes != Default::default();
-        let source = kubernetes::restore::Source {
-            backup: self.backup.clone(),
-            latest: self.latest,
-            timeline: self.timeline,
-            trial: self.trial,
-            accept_clock: self.accept_clock,
-            keep_expired: self.keep_expired,
-        };
-        let command = kubernetes::Command::Restore(source, self.kubernetes.clone());
+        let command = kubernetes::Command::Restore(self.source.clone(), self.kubernetes.clone());
         Ok(self.access.uses_kubernetes(has_options, &self.encryption)?.then_some(command))
     }
 }

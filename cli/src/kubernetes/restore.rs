@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use coterie_core::timeline::Timeline;
 use serde_json::{Value, json};
 
 use super::backup::{JobOptions, parse_storage};
@@ -21,14 +22,27 @@ pub struct RestoreOptions {
     job: JobOptions,
 }
 
-/// The backup to restore, as the user has given it.
-#[derive(Debug)]
+/// The backup to restore, as the user has given it. A restore without Kubernetes takes the same arguments.
+#[derive(clap::Args, Clone, Debug)]
+#[group(skip)]
 pub struct Source {
+    /// The path or URL of a backup. On Kubernetes: a Backup's name, a URL, or `pvc://CLAIM/PATH`.
     pub(crate) backup: String,
+    /// Takes a directory, and restores its newest backup. All backups there must be of one cluster.
+    #[arg(long)]
     pub(crate) latest: bool,
+    /// The timeline of the restored cluster, up to 1023. Give it only if an earlier release has restored this data, and its
+    /// file `timeline-NUMBER` is not beside the backup: the number must then be above that. Default: the next one.
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(Timeline::MAX.0)))]
     pub(crate) timeline: Option<u32>,
+    /// Only tries the backup, and writes no record of the restore beside it.
+    #[arg(long)]
     pub(crate) trial: bool,
+    /// Restores even if the members' clock is plainly wrong. Terms and tokens may then repeat those of another restore.
+    #[arg(long)]
     pub(crate) accept_clock: bool,
+    /// Gives each entry and task the time that it had left at the backup, even if it has expired since.
+    #[arg(long)]
     pub(crate) keep_expired: bool,
 }
 
