@@ -44,7 +44,7 @@ pub async fn run(client: &Client, section: Section, format: Format) -> anyhow::R
             json["wrong_clocks"] = clocks.iter().map(wrong_clock_json).collect();
 
             let failing = failing_work::read(client, &status).await;
-            json["failing_work"] = failing_work::to_json(failing.as_ref());
+            json["failing_work"] = json!(failing);
 
             let mut sections =
                 vec![headline, members(&status), partitions(&status), quotas(&usage), look_alikes(&names)];

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use coterie_backup::Sink;
 use object_store::buffered::{BufReader, BufWriter};
@@ -152,16 +152,13 @@ impl Store {
                 let (file, draft) = draft.into_parts();
                 Ok(Upload::File { file: File::from_std(file), draft, target, unsynced_bytes: 0 })
             }
-            Self::Bucket { objects, .. } => match objects.head(&key(name)?).await {
-                Ok(_) => bail!(EXISTS),
+            Self::Bucket { objects, .. } => {
                 // Credentials that may only write cannot tell.
-                Err(object_store::Error::NotFound { .. } | object_store::Error::PermissionDenied { .. }) => {
-                    let writer = BufWriter::with_capacity(objects.clone(), key(name)?, PART_BYTES);
-                    let writer = Box::new(writer.with_max_concurrency(PARTS_IN_FLIGHT));
-                    Ok(Upload::Object { writer, objects: objects.clone(), key: key(name)?, written_bytes: 0 })
-                }
-                Err(error) => Err(flatten(error)),
-            },
+                ensure!(!self.has(name).await?, EXISTS);
+                let writer = BufWriter::with_capacity(objects.clone(), key(name)?, PART_BYTES);
+                let writer = Box::new(writer.with_max_concurrency(PARTS_IN_FLIGHT));
+                Ok(Upload::Object { writer, objects: objects.clone(), key: key(name)?, written_bytes: 0 })
+            }
         }
     }
 

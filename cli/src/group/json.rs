@@ -1,7 +1,5 @@
 //! Groups and their events in the JSON of the HTTP API.
 
-use std::time::SystemTime;
-
 use coterie_client::{
     Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberInfo, Presence, SessionState, TermRecord,
 };
@@ -38,11 +36,10 @@ pub(super) fn term(record: &TermRecord) -> Value {
 }
 
 fn member(member: &MemberInfo) -> Value {
-    let joined = member.joined.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     json!({
         "id": member.id.to_string(), "metadata": member.metadata, "zone": member.zone,
         "presence": presence(member), "sidecar": member.sidecar, "candidate": member.candidate,
-        "joined_revision": member.joined_revision.to_string(), "joined_ms": joined.as_millis().to_string(),
+        "joined_revision": member.joined_revision.to_string(), "joined_ms": unix_ms(Some(member.joined)),
         "suspension": member.suspension.as_deref().unwrap_or_default(),
     })
 }

@@ -11,6 +11,7 @@ use crate::list;
 const READ_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The groups with failing shards, and the queues with halted sequences.
+#[derive(serde::Serialize)]
 pub(super) struct FailingWork {
     groups: Vec<Value>,
     queues: Vec<Value>,
@@ -67,8 +68,4 @@ pub(super) fn render(work: Option<&FailingWork>) -> Vec<String> {
         (["QUEUE", "GROUP", "PARTITION GROUP", list::HALTED_SEQUENCES], queues),
     ];
     tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(header, rows)| list::render(header, rows)).collect()
-}
-
-pub(super) fn to_json(work: Option<&FailingWork>) -> Value {
-    work.map(|FailingWork { groups, queues }| json!({"groups": groups, "queues": queues})).into()
 }
