@@ -86,11 +86,6 @@ impl Transition {
     async fn apply(&self, kubectl: &Kubectl, patch: &Value, format: Format) -> Result<()> {
         let (hibernated, patch) = (patch["spec"]["hibernated"] == true, format!("--patch={patch}"));
         let mut cluster = kubectl.json(&["patch", CLUSTERS, &self.cluster, "--type=merge", &patch]).await?;
-        // The API server drops a field that the definition lacks.
-        ensure!(
-            cluster["spec"]["hibernated"].is_boolean(),
-            "this operator has no hibernation; upgrade its chart and CRDs"
-        );
         let (name, started, mut shown) = (object::full_name(&cluster), Instant::now(), String::new());
         while let Some(obstacle) = obstacle(&cluster, hibernated).filter(|_| !self.no_wait) {
             ensure!(
