@@ -1,39 +1,26 @@
 //! A minimal HTTP/1.1 server with two routes, for probes and tests.
 
 use std::net::Ipv6Addr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 /// The longest request line that is read.
 const LINE_BYTES_MAX: u64 = 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that `GET /leader` returns.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderStatus {
-    leads: AtomicBool,
-    term: AtomicU64,
-}
-
-impl LeaderStatus {
-    pub(crate) fn set(&self, leads: bool, term: u64) {
-        self.term.store(term, Ordering::Release);
-        self.leads.store(leads, Ordering::Release);
-    }
-
-    fn json(&self) -> String {
-        let (leads, term) = (self.leads.load(Ordering::Acquire), self.term.load(Ordering::Acquire));
-        format!(r#"{{"leads":{leads},"term":"{term}"}}"#)
-    }
+    pub(crate) leads: bool,
+    pub(crate) term: u64,
 }
 
 /// Starts the server, which runs until the process exits.
-pub(crate) async fn serve(port: u16, leader_status: Arc<LeaderStatus>) -> anyhow::Result<()> {
+pub(crate) async fn serve(port: u16, leader_status: watch::Receiver<LeaderStatus>) -> anyhow::Result<()> {
     let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
         Ok(listener) => listener,
         // The machine has no IPv6.
@@ -50,13 +37,14 @@ pub(crate) async fn serve(port: u16, leader_status: Arc<LeaderStatus>) -> anyhow
     Ok(())
 }
 
-async fn respond(stream: TcpStream, leader_status: Arc<LeaderStatus>) -> std::io::Result<()> {
+async fn respond(stream: TcpStream, leader_status: watch::Receiver<LeaderStatus>) -> std::io::Result<()> {
     let mut reader = BufReader::new(tokio::io::AsyncReadExt::take(stream, LINE_BYTES_MAX));
     let mut line = String::new();
     reader.read_line(&mut line).await?;
+    let LeaderStatus { leads, term } = *leader_status.borrow();
     let (status, body) = match line.split(' ').nth(1) {
         Some("/healthz") => ("200 OK", "{}".to_owned()),
-        Some("/leader") => ("200 OK", leader_status.json()),
+        Some("/leader") => ("200 OK", format!(r#"{{"leads":{leads},"term":"{term}"}}"#)),
         _ => ("404 Not Found", r#"{"paths":["/healthz","/leader"]}"#.to_owned()),
     };
     let head = format!("HTTP/1.1 {status}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n", body.len());

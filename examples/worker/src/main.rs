@@ -10,13 +10,13 @@
 
 mod http;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Parser;
 use coterie_client::{Client, Error, JoinOptions, Member, Retry, SessionState, Term};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 
 use http::LeaderStatus;
 
@@ -43,9 +43,9 @@ async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let name = args.name.or_else(|| std::env::var("HOSTNAME").ok()).unwrap_or_else(|| "worker".to_owned());
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let leader_status = Arc::new(LeaderStatus::default());
+    let leader_status = watch::Sender::new(LeaderStatus::default());
     if let Some(port) = args.http_port {
-        http::serve(port, leader_status.clone()).await?;
+        http::serve(port, leader_status.subscribe()).await?;
     }
     let group = Client::from_env()?.group(args.group);
     let options = JoinOptions::default().metadata("name", &name);
@@ -56,7 +56,7 @@ async fn main() -> anyhow::Result<()> {
         };
         match joined {
             Ok(member) => {
-                if work(&name, &member, &leader_status, &mut terminate).await? == Next::Leave {
+                if work(&name, &member, &leader_status, &mut terminate).await == Next::Leave {
                     return leave(&name, member).await;
                 }
             }
@@ -86,12 +86,7 @@ enum Next {
     JoinAgain,
 }
 
-async fn work(
-    name: &str,
-    member: &Member,
-    leader_status: &LeaderStatus,
-    terminate: &mut Signal,
-) -> anyhow::Result<Next> {
+async fn work(name: &str, member: &Member, status: &watch::Sender<LeaderStatus>, terminate: &mut Signal) -> Next {
     log(name, &format!("is member {} of {} on {}", member.id(), member.group().name(), member.info().sidecar));
     let mut leadership = member.leadership();
     let mut session = member.session();
@@ -99,7 +94,7 @@ async fn work(
     loop {
         let now = *leadership.borrow_and_update();
         let leads = if now.releasing { None } else { member.guard() };
-        leader_status.set(leads.is_some(), now.term.0);
+        status.send_replace(LeaderStatus { leads: leads.is_some(), term: now.term.0 });
         if working != leads {
             match leads {
                 Some(term) => log(name, &format!("leads in term {term}")),
@@ -115,14 +110,14 @@ async fn work(
         let state = *session.borrow_and_update();
         if state == SessionState::Lost {
             log(name, "lost its session");
-            return Ok(Next::JoinAgain);
+            return Next::JoinAgain;
         }
         tokio::select! {
-            changed = leadership.changed() => if changed.is_err() { return Ok(Next::JoinAgain) },
+            changed = leadership.changed() => if changed.is_err() { return Next::JoinAgain },
             changed = session.changed() => if changed.is_ok() { log(name, &format!("session {:?}", *session.borrow())) },
             _ = terminate.recv() => {
-                leader_status.set(false, now.term.0);
-                return Ok(Next::Leave);
+                status.send_replace(LeaderStatus { leads: false, term: now.term.0 });
+                return Next::Leave;
             }
         }
     }
