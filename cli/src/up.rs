@@ -109,7 +109,7 @@ async fn raise_terms(cluster: &LocalCluster) -> anyhow::Result<()> {
         let restore = Restore::prepare(&members, &*backup, None).await?;
         restore.run(&*backup, restore.timeline_min(), Timeline(1).first_generation()).await?;
     }
-    Ok(cluster.wait_ready(READY_TIMEOUT).await?)
+    cluster.wait_ready(READY_TIMEOUT).await
 }
 
 fn plan(args: &Args, sidecar: PathBuf) -> Plan {
