@@ -11,14 +11,12 @@
 //! ```
 //! Dropping the cluster kills its processes. If this process is killed, the [`reaper`] kills them.
 
-pub use error::Error;
 pub use member::LocalMember;
 pub use plan::{ApiPorts, Configure, HomeDir, PARTITION_GROUP, Plan, sharded_groups, standard_groups};
 pub use ready::READY_TIMEOUT;
 pub(crate) use sidecar::find_working_sidecar;
 
 mod certificates;
-mod error;
 mod files;
 mod member;
 mod plan;
@@ -34,19 +32,21 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result, bail};
 use coterie_core::certificate::sidecar_names;
 use coterie_core::config::builder::{Builder, Member, Profile, Security};
 use coterie_core::registry::MemberKind;
 use coterie_core::tenancy::ClientIdentity;
+use futures_util::future::join_all;
 
 use crate::admin::{AdminAccess, MEMBER_DNS_NAME};
 use certificates::Authority;
 use files::{DIRECTORY_MODE, create_directory, create_private_directory, write_file};
 use process::Process;
-use reaper::{Reaper, locked};
+use reaper::Reaper;
 
 /// How long a member may take to stop before it is killed: slightly more than its graceful shutdown (20 s).
 pub const STOP_GRACE: Duration = Duration::from_secs(25);
@@ -59,7 +59,6 @@ pub struct LocalCluster {
     /// Deletes the temporary directory; `None` if the directory is kept.
     _temporary: Option<tempfile::TempDir>,
     sidecar: PathBuf,
-    log_level: Option<String>,
     variables: Vec<(String, String)>,
     authority: Authority,
     declared: Vec<Member>,
@@ -72,20 +71,20 @@ pub struct LocalCluster {
 
 impl LocalCluster {
     /// Starts `members` members and waits until all are ready.
-    pub async fn start(members: usize) -> Result<Self, Error> {
+    pub async fn start(members: usize) -> Result<Self> {
         let cluster = Self::prepare(&Plan::new(members))?;
         cluster.start_all().await?;
         Ok(cluster)
     }
 
     /// Starts the members of a prepared cluster, and waits until all are ready.
-    pub(crate) async fn start_all(&self) -> Result<(), Error> {
+    pub(crate) async fn start_all(&self) -> Result<()> {
         (0..self.members().len()).try_for_each(|index| self.spawn(index))?;
         self.wait_ready(READY_TIMEOUT).await
     }
 
     /// Writes the cluster's certificates and configuration files, without starting a process.
-    pub fn prepare(plan: &Plan) -> Result<Self, Error> {
+    pub fn prepare(plan: &Plan) -> Result<Self> {
         let sidecar = sidecar::find(plan.sidecar.as_deref())?;
         let (home, temporary) = create_home(&plan.home)?;
         let authority = Authority::create(&home)?;
@@ -101,7 +100,6 @@ impl LocalCluster {
             home,
             _temporary: temporary,
             sidecar,
-            log_level: None,
             variables: Vec::new(),
             authority,
             declared,
@@ -128,7 +126,7 @@ impl LocalCluster {
         label: &str,
         name: &str,
         configure: impl FnOnce(&LocalMember, Builder) -> Builder,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         let index = self.members().len();
         let member = LocalMember {
             directory: self.home.join(label),
@@ -146,14 +144,14 @@ impl LocalCluster {
         name: &str,
         identity: &ClientIdentity,
         configure: impl FnOnce(Builder) -> Builder,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         let index = self.add(name, name, |_, builder| configure(builder.profile(Profile::Client)))?;
         self.issue_client_certificate(index, Some(identity))?;
         Ok(index)
     }
 
     /// Replaces a client sidecar's certificate with one that is bound to its name.
-    pub fn issue_client_certificate(&self, index: usize, identity: Option<&ClientIdentity>) -> Result<(), Error> {
+    pub fn issue_client_certificate(&self, index: usize, identity: Option<&ClientIdentity>) -> Result<()> {
         let client = self.member(index);
         self.authority.issue(sidecar_names(certificates::CLIENT_DNS_NAME, &client.name, identity), &client.directory)
     }
@@ -161,11 +159,6 @@ impl LocalCluster {
     /// Sets an environment variable of members that start afterwards.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.push((name.to_owned(), value.to_owned()));
-    }
-
-    /// Sets the log level of members that start afterwards. `None`: they inherit `COTERIE_LOG`.
-    pub fn set_log_level(&mut self, level: Option<String>) {
-        self.log_level = level;
     }
 
     /// Returns a member's process ID; `None` if it was not started.
@@ -222,30 +215,24 @@ impl LocalCluster {
     }
 
     /// Starts a member's process, without waiting for it to become ready.
-    pub fn spawn(&self, index: usize) -> Result<(), Error> {
+    pub fn spawn(&self, index: usize) -> Result<()> {
         self.spawn_with(index, &self.sidecar)
     }
 
     /// Starts a member like [`LocalCluster::spawn`], with another sidecar binary.
-    pub fn spawn_with(&self, index: usize, sidecar: &Path) -> Result<(), Error> {
-        let process = Process::spawn(
-            sidecar,
-            self.log_level.as_deref(),
-            &self.variables,
-            self.member(index),
-            self.reaper.clone(),
-        )?;
+    pub fn spawn_with(&self, index: usize, sidecar: &Path) -> Result<()> {
+        let process = Process::spawn(sidecar, &self.variables, self.member(index), self.reaper.clone())?;
         locked(&self.processes)[index] = Some(process);
         Ok(())
     }
 
     /// Kills a member (SIGKILL), and waits until it has exited. Does nothing if it is not running.
-    pub fn kill(&self, index: usize) -> Result<(), Error> {
+    pub fn kill(&self, index: usize) -> Result<()> {
         locked(&self.processes)[index].take().map_or(Ok(()), Process::kill)
     }
 
     /// Stops a member (SIGTERM, and SIGKILL after [`STOP_GRACE`]), and waits until it has exited.
-    pub async fn stop(&self, index: usize) -> Result<Option<ExitStatus>, Error> {
+    pub async fn stop(&self, index: usize) -> Result<Option<ExitStatus>> {
         let process = locked(&self.processes)[index].take();
         match process {
             Some(process) => process.stop(STOP_GRACE).await.map(Some),
@@ -254,19 +241,19 @@ impl LocalCluster {
     }
 
     /// Kills a member if it is running, starts it, and waits until it is ready.
-    pub async fn restart(&self, index: usize) -> Result<(), Error> {
+    pub async fn restart(&self, index: usize) -> Result<()> {
         self.kill(index)?;
         self.spawn(index)?;
         self.wait_member(index, READY_TIMEOUT).await
     }
 
     /// Freezes a member (SIGSTOP).
-    pub fn pause(&self, index: usize) -> Result<(), Error> {
+    pub fn pause(&self, index: usize) -> Result<()> {
         self.signal(index, rustix::process::Signal::STOP)
     }
 
     /// Resumes a frozen member (SIGCONT).
-    pub fn resume(&self, index: usize) -> Result<(), Error> {
+    pub fn resume(&self, index: usize) -> Result<()> {
         self.signal(index, rustix::process::Signal::CONT)
     }
 
@@ -277,12 +264,9 @@ impl LocalCluster {
 
     /// Waits until every running member is ready: `/readyz` passes, the member has joined the cluster, and every
     /// partition that it knows has a leader.
-    pub async fn wait_ready(&self, timeout: Duration) -> Result<(), Error> {
-        let running: Vec<usize> = locked(&self.processes)
-            .iter()
-            .enumerate()
-            .filter_map(|(index, process)| process.as_ref().map(|_| index))
-            .collect();
+    pub async fn wait_ready(&self, timeout: Duration) -> Result<()> {
+        let count = locked(&self.processes).len();
+        let running: Vec<usize> = (0..count).filter(|index| self.pid(*index).is_some()).collect();
         for index in running {
             self.wait_member(index, timeout).await?;
         }
@@ -290,7 +274,7 @@ impl LocalCluster {
     }
 
     /// Waits until one member is ready; see [`LocalCluster::wait_ready`].
-    pub async fn wait_member(&self, index: usize, timeout: Duration) -> Result<(), Error> {
+    pub async fn wait_member(&self, index: usize, timeout: Duration) -> Result<()> {
         let member = self.member(index);
         let start = Instant::now();
         loop {
@@ -300,29 +284,21 @@ impl LocalCluster {
             };
             if let Some(status) = self.exit_status(index) {
                 let log = ready::log_tail(&self.logs(index));
-                return Err(Error::Ended { member: member.name.clone(), status, log });
+                bail!("{} exited with {status}; its log ends with:\n{log}", member.name);
             }
             if start.elapsed() > timeout {
                 let log = ready::log_tail(&self.logs(index));
-                return Err(Error::NotReady { member: member.name.clone(), waited: start.elapsed(), why, log });
+                bail!("{} was not ready after {:?}: {why}; its log ends with:\n{log}", member.name, start.elapsed());
             }
             tokio::time::sleep(ready::POLL_INTERVAL).await;
         }
     }
 
     /// Stops all running members concurrently, and returns their exit statuses.
-    pub async fn stop_all(&self) -> Result<Vec<ExitStatus>, Error> {
+    pub async fn stop_all(&self) -> Result<Vec<ExitStatus>> {
         let processes: Vec<Process> = locked(&self.processes).iter_mut().filter_map(Option::take).collect();
-        for process in &processes {
-            process.signal(rustix::process::Signal::CONT)?;
-            process.signal(rustix::process::Signal::TERM)?;
-        }
-        let mut ended = Vec::new();
-        let start = Instant::now();
-        for process in processes {
-            ended.push(process.stop(STOP_GRACE.saturating_sub(start.elapsed())).await?);
-        }
-        Ok(ended)
+        let stops = join_all(processes.into_iter().map(|process| process.stop(STOP_GRACE)));
+        stops.await.into_iter().collect()
     }
 
     /// Returns a member's configuration without any partition group.
@@ -343,7 +319,7 @@ impl LocalCluster {
         self.declared.iter().cloned().fold(builder, Builder::member)
     }
 
-    fn write_files(&self, member: &LocalMember, builder: &Builder) -> Result<(), Error> {
+    fn write_files(&self, member: &LocalMember, builder: &Builder) -> Result<()> {
         create_private_directory(&member.directory)?;
         // An invalid configuration declares nothing. The sidecar reports the error when it starts.
         let config = builder.build();
@@ -368,7 +344,7 @@ impl LocalCluster {
         running_members.filter_map(|(member, _)| groups.get(&member.name)).flatten().cloned().collect()
     }
 
-    fn signal(&self, index: usize, signal: rustix::process::Signal) -> Result<(), Error> {
+    fn signal(&self, index: usize, signal: rustix::process::Signal) -> Result<()> {
         locked(&self.processes)[index].as_ref().map_or(Ok(()), |process| process.signal(signal))
     }
 }
@@ -382,41 +358,39 @@ impl Drop for LocalCluster {
     }
 }
 
-impl std::fmt::Debug for LocalCluster {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LocalCluster").field("home", &self.home).field("members", &self.members).finish_non_exhaustive()
-    }
+/// Locks a mutex and ignores poisoning, because no update behind these locks can be left half done.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn create_home(home: &HomeDir) -> Result<(PathBuf, Option<tempfile::TempDir>), Error> {
+fn create_home(home: &HomeDir) -> Result<(PathBuf, Option<tempfile::TempDir>)> {
     let temporary = || {
         let create = |parent: PathBuf| {
             let permissions = fs::Permissions::from_mode(DIRECTORY_MODE);
             let created = tempfile::Builder::new().prefix("coterie-").permissions(permissions).tempdir_in(&parent);
-            created.map_err(|source| Error::File { what: "create a directory in", path: parent, source })
+            created.with_context(|| format!("create a directory in {}", parent.display()))
         };
         let directory = create(std::env::temp_dir())?;
         // A socket's path has at most 103 bytes on macOS and 107 on Linux. Without its socket, a member serves only TCP.
         let has_room = SocketAddr::from_pathname(directory.path().join(LONGEST_SOCKET)).is_ok();
-        Ok(if has_room { directory } else { create("/tmp".into()).unwrap_or(directory) })
+        anyhow::Ok(if has_room { directory } else { create("/tmp".into()).unwrap_or(directory) })
     };
     match home {
         HomeDir::Temporary => temporary().map(|directory| (directory.path().to_owned(), Some(directory))),
         HomeDir::TemporaryKept => temporary().map(|directory| (directory.keep(), None)),
         HomeDir::At(path) => {
             create_directory(path)?;
-            let path =
-                path.canonicalize().map_err(|source| Error::File { what: "find", path: path.clone(), source })?;
+            let path = path.canonicalize().with_context(|| format!("find {}", path.display()))?;
             Ok((path, None))
         }
     }
 }
 
-fn allocate_member(home: &Path, name: &str, api_ports: ApiPorts, index: usize) -> Result<LocalMember, Error> {
+fn allocate_member(home: &Path, name: &str, api_ports: ApiPorts, index: usize) -> Result<LocalMember> {
     let (api_port, health_port) = match api_ports {
         ApiPorts::Free => (ports::free()?, ports::free()?),
         ApiPorts::From(first) => {
-            let api = u16::try_from(usize::from(first) + 10 * index).map_err(|_| Error::NoPort)?;
+            let api = u16::try_from(usize::from(first) + 10 * index).ok().context(ports::NO_PORT)?;
             (ports::check(api)?, ports::check(api.saturating_add(2))?)
         }
     };
