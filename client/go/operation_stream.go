@@ -107,7 +107,7 @@ func (s *operationStream) enqueue(op *operation, mayWait bool) bool {
 	}
 	s.queue = append(s.queue, op)
 	s.queuedCost += op.cost()
-	s.wakeSender()
+	wake(s.wake)
 	return true
 }
 
@@ -122,7 +122,7 @@ func (s *operationStream) abandon(op *operation, isCancellable bool) (wasSent bo
 	} else if isCancellable && s.sent[op.id] != nil {
 		s.cancels = append(s.cancels, op.id)
 	}
-	s.wakeSender()
+	wake(s.wake)
 	return op.id != 0
 }
 
@@ -144,13 +144,6 @@ func (s *operationStream) detach(holder streamHolder) {
 }
 
 func (s *operationStream) isBroken() bool { return s.lifetime.Err() != nil }
-
-func (s *operationStream) wakeSender() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
 
 // run opens the stream, and receives results until it breaks.
 func (s *operationStream) run(connection *grpc.ClientConn) {
@@ -259,7 +252,7 @@ func (s *operationStream) deliver(batch []byte) bool {
 	})
 
 	if len(s.queue) > 0 {
-		s.wakeSender()
+		wake(s.wake)
 	}
 	return isValid
 }

@@ -2,6 +2,7 @@ package coterie
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	"google.golang.org/grpc"
@@ -41,20 +42,28 @@ func watch[W, E any](ctx context.Context, source watchSource[W, E], after string
 			session = state
 			return yield(source.connection(state), nil)
 		}
+
+		// deliver yields an event, and reports whether the watch goes on.
+		deliver := func(event E, role eventRole) bool {
+			if role.session != 0 {
+				return report(role.session)
+			}
+			if role.id != "" {
+				last, backoff = role.id, newBackoff()
+			}
+			return report(SessionLive) && yield(event, nil) && !role.last
+		}
+
+		open := func(ctx context.Context) (grpc.ServerStreamingClient[W], error) { return source.open(ctx, last) }
 		for ctx.Err() == nil {
-			proceed := true
-			err := readWatchStream(ctx, source, last, func(event E, role eventRole) bool {
-				if role.session != 0 {
-					proceed = report(role.session)
-					return proceed
+			_, err := readOnce(ctx, open, func(_ context.Context, received *W) error {
+				event, role, err := source.decode(received)
+				if err == nil && !role.incomplete && !deliver(event, role) {
+					return errStreamDone
 				}
-				if role.id != "" {
-					last, backoff = role.id, newBackoff()
-				}
-				proceed = report(SessionLive) && yield(event, nil) && !role.last
-				return proceed
+				return err
 			})
-			if !proceed {
+			if errors.Is(err, errStreamDone) {
 				return
 			}
 			if ctx.Err() != nil {
@@ -70,30 +79,5 @@ func watch[W, E any](ctx context.Context, source watchSource[W, E], after string
 			backoff.wait(ctx)
 		}
 		yield(nothing, contextError(ctx, "the watch's context has ended"))
-	}
-}
-
-// readWatchStream reads one stream until it breaks or handle returns false. It returns why the stream broke.
-func readWatchStream[W, E any](
-	ctx context.Context, source watchSource[W, E], after string, handle func(E, eventRole) bool,
-) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := source.open(withMetadata(ctx, nil), after)
-	if err != nil {
-		return fromOpening(err)
-	}
-	for {
-		received, err := stream.Recv()
-		if err != nil {
-			return fromStatus(err, stream.Trailer())
-		}
-		event, role, err := source.decode(received)
-		if err != nil {
-			return err
-		}
-		if !role.incomplete && !handle(event, role) {
-			return nil
-		}
 	}
 }
