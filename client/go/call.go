@@ -256,7 +256,8 @@ func (p *timerPool) await(ctx context.Context, done <-chan struct{}, expiry time
 		} else {
 			timer = time.NewTimer(time.Until(expiry))
 		}
-		defer p.put(timer)
+		defer p.free.Put(timer)
+		defer timer.Stop()
 		expired = timer.C
 	}
 
@@ -267,12 +268,6 @@ func (p *timerPool) await(ctx context.Context, done <-chan struct{}, expiry time
 		return ctx.Err()
 	case <-expired:
 		return context.DeadlineExceeded
-	}
-}
-
-func (p *timerPool) put(timer *time.Timer) {
-	if timer.Stop() { // with GODEBUG=asynctimerchan=1, one that has fired may still hold its tick
-		p.free.Put(timer)
 	}
 }
 

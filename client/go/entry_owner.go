@@ -2,10 +2,9 @@ package coterie
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"sync"
 	"time"
+	"uuid"
 
 	"google.golang.org/grpc"
 
@@ -31,9 +30,7 @@ func (o *entryOwner) keep(client *Client) string {
 	o.mutex.Lock()
 	defer o.mutex.Unlock()
 	if o.name == "" {
-		var random [16]byte
-		_, _ = rand.Read(random[:]) // it never fails
-		o.name = hex.EncodeToString(random[:])
+		o.name = uuid.NewV4().String()
 	}
 	if !o.isEnded && (o.keeping == nil || o.keeping.Err() != nil) {
 		o.keeping, o.stop = context.WithCancel(context.Background())

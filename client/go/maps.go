@@ -48,8 +48,7 @@ func (f *Fence) wire() *wire.Fence {
 		Queue: f.Queue, Sequence: f.Sequence,
 	}
 	if f.OfShard || f.Shard != 0 {
-		shard := uint32(f.Shard)
-		fence.Shard = &shard
+		fence.Shard = new(uint32(f.Shard))
 	}
 	return fence
 }

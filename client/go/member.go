@@ -72,10 +72,9 @@ func (g *Group) Join(ctx context.Context, options JoinOptions) (*Member, error) 
 }
 
 func (g *Group) joinRequest(options JoinOptions) *wire.JoinRequest {
-	confirmTimeoutMs := wireMilliseconds(options.ConfirmTimeout)
 	request := &wire.JoinRequest{
 		Group: g.name, PartitionGroup: g.partitionGroup, Metadata: options.Metadata, Zone: options.Zone, Brief: true,
-		ConfirmTimeoutMs: &confirmTimeoutMs,
+		ConfirmTimeoutMs: new(wireMilliseconds(options.ConfirmTimeout)),
 	}
 	if options.Declines {
 		request.Candidate = new(bool)

@@ -153,14 +153,12 @@ func (r *shardRunner) drain(owned *ownedShards) {
 }
 
 func (r *shardRunner) take(ctx context.Context, member *Member, most int, delay *time.Duration) error {
-	maxShards := uint32(most)
 	request := &wire.TakeShardsRequest{
 		Group: r.group.name, PartitionGroup: r.group.partitionGroup, Member: uint64(member.ID()),
-		Shards: uint32(r.count), MaxShards: &maxShards,
+		Shards: uint32(r.count), MaxShards: new(uint32(most)),
 	}
 	if delay != nil {
-		delayMs := wireMilliseconds(*delay)
-		request.RebalanceDelayMs = &delayMs
+		request.RebalanceDelayMs = new(wireMilliseconds(*delay))
 	}
 
 	_, err := r.group.client.groups.TakeShards(ctx, request)

@@ -131,8 +131,7 @@ func (q *Queue) submit(ctx context.Context, key string, value []byte) (*Submitte
 
 	var member *uint64
 	if q.options.Member != nil {
-		id := uint64(q.options.Member.memberID())
-		member = &id
+		member = new(uint64(q.options.Member.memberID()))
 	}
 
 	state, err := q.group.client.tasks.Submit(ctx, &wire.SubmitRequest{
@@ -439,8 +438,7 @@ func (t *Task) RequeueBecause(ctx context.Context, reason string) error {
 
 // RequeueAfter is like [Task.Requeue], with this delay instead of the backoff. At most 366 days.
 func (t *Task) RequeueAfter(ctx context.Context, delay time.Duration) error {
-	delayMs := wireMilliseconds(delay)
-	return t.requeue(ctx, &wire.RequeueRequest{DelayMs: &delayMs})
+	return t.requeue(ctx, &wire.RequeueRequest{DelayMs: new(wireMilliseconds(delay))})
 }
 
 func (t *Task) requeue(ctx context.Context, request *wire.RequeueRequest) error {

@@ -127,10 +127,8 @@ func (b *retryBackoff) wait(ctx context.Context) {
 
 // sleep waits for the duration, or until the context ends.
 func sleep(ctx context.Context, duration time.Duration) {
-	timer := time.NewTimer(duration)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(duration):
 	case <-ctx.Done():
 	}
 }

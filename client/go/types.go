@@ -73,15 +73,13 @@ func (r Replication) wire() *wire.Replication {
 	// Acknowledged has the same numeric values as wire.ReplicationMode.
 	settings := &wire.Replication{Mode: wire.ReplicationMode(r.Acknowledged)}
 	if r.Backups != nil {
-		backups := uint32(max(*r.Backups, 0))
-		settings.Backups = &backups
+		settings.Backups = new(uint32(max(*r.Backups, 0)))
 	}
 	return settings
 }
 
 func replication(settings *wire.Replication) Replication {
-	backups := int(settings.GetBackups())
-	return Replication{Backups: &backups, Acknowledged: Acknowledged(settings.GetMode())}
+	return Replication{Backups: new(int(settings.GetBackups())), Acknowledged: Acknowledged(settings.GetMode())}
 }
 
 // SessionState is the state of a session or a watch, which says whether its data is current.
@@ -133,8 +131,7 @@ type GroupConfig struct {
 func (c GroupConfig) wire() *wire.GroupConfig {
 	var config wire.GroupConfig
 	if c.ReleaseTimeout != nil {
-		ms := uint64(max(0, c.ReleaseTimeout.Milliseconds()))
-		config.ReleaseTimeoutMs = &ms
+		config.ReleaseTimeoutMs = new(uint64(max(0, c.ReleaseTimeout.Milliseconds())))
 	}
 	if c.MaxMembers != 0 {
 		config.MaxMembers = &c.MaxMembers
@@ -145,8 +142,7 @@ func (c GroupConfig) wire() *wire.GroupConfig {
 func groupConfig(config *wire.GroupConfig) GroupConfig {
 	decoded := GroupConfig{MaxMembers: config.GetMaxMembers()}
 	if config != nil && config.ReleaseTimeoutMs != nil {
-		timeout := milliseconds(*config.ReleaseTimeoutMs)
-		decoded.ReleaseTimeout = &timeout
+		decoded.ReleaseTimeout = new(milliseconds(*config.ReleaseTimeoutMs))
 	}
 	return decoded
 }
