@@ -35,10 +35,7 @@ func (m *Map) Add(ctx context.Context, key string, by int64, options AddOptions)
 		Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Fence: m.fence.wire(),
 		By: &by, Min: options.Min, Max: options.Max, TtlMs: unlessZero(wireMilliseconds(options.TTL)),
 	})
-	if err != nil {
-		return AddResult{}, err
-	}
-	return AddResult{Sum: added.Value, Revision: Revision(added.Revision), TTL: milliseconds(added.TtlMs)}, nil
+	return AddResult{Sum: added.GetValue(), Revision: Revision(added.GetRevision()), TTL: milliseconds(added.GetTtlMs())}, err
 }
 
 // Counter is a handle to a number in one entry of a map. It starts at 0.

@@ -60,16 +60,13 @@ type LockInfo struct {
 // Get reads the lock's holder and its number of waiters.
 func (l *Lock) Get(ctx context.Context) (LockInfo, error) {
 	found, err := l.client.locks.Get(ctx, &wire.GetLockRequest{Lock: l.name, PartitionGroup: l.partitionGroup})
-	if err != nil {
-		return LockInfo{}, err
-	}
-	return lockInfo(found), nil
+	return lockInfo(found), err
 }
 
 func lockInfo(found *wire.Lock) LockInfo {
 	return LockInfo{
-		Token: Token(found.Token), Sidecar: found.Sidecar, Waiting: int(found.Waiting),
-		Shares: int(found.Shares), Permits: found.Permits,
+		Token: Token(found.GetToken()), Sidecar: found.GetSidecar(), Waiting: int(found.GetWaiting()),
+		Shares: int(found.GetShares()), Permits: found.GetPermits(),
 	}
 }
 

@@ -82,10 +82,7 @@ func (m *Messages) send(ctx context.Context, member MemberID, value []byte) ([]b
 		Group: m.group.name, PartitionGroup: m.group.partitionGroup, Member: unlessZero(uint64(member)),
 		Connection: m.connection, Value: value,
 	})
-	if err != nil {
-		return nil, err
-	}
-	return response.Reply, nil
+	return response.GetReply(), err
 }
 
 // Receive yields the messages for a member that joined through this client's sidecar. It reconnects automatically, and

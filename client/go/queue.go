@@ -183,10 +183,7 @@ type QueueInfo struct {
 func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 	request := &wire.GetQueueRequest{Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name}
 	found, err := q.group.client.tasks.Get(ctx, request)
-	if err != nil {
-		return QueueInfo{}, err
-	}
-	return queueInfo(found), nil
+	return queueInfo(found), err
 }
 
 // QueueConfig holds the settings of a queue. A nil field keeps its value.
@@ -201,17 +198,14 @@ func (q *Queue) Configure(ctx context.Context, config QueueConfig) (QueueInfo, e
 	found, err := q.group.client.tasks.ConfigureQueue(ctx, &wire.ConfigureQueueRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, HaltOnDeadLetter: config.HaltOnDeadLetter,
 	})
-	if err != nil {
-		return QueueInfo{}, err
-	}
-	return queueInfo(found), nil
+	return queueInfo(found), err
 }
 
 func queueInfo(found *wire.Queue) QueueInfo {
 	return QueueInfo{
-		Ready: found.Ready, Delayed: found.Delayed, Held: found.Held, Dead: found.Dead, Consumers: found.Consumers,
-		Oldest: optionalTime(found.OldestMs), Blocked: found.Blocked,
-		HaltOnDeadLetter: found.HaltOnDeadLetter, HaltedSequences: found.HaltedSequences,
+		Ready: found.GetReady(), Delayed: found.GetDelayed(), Held: found.GetHeld(), Dead: found.GetDead(),
+		Consumers: found.GetConsumers(), Oldest: optionalTime(found.GetOldestMs()), Blocked: found.GetBlocked(),
+		HaltOnDeadLetter: found.GetHaltOnDeadLetter(), HaltedSequences: found.GetHaltedSequences(),
 	}
 }
 

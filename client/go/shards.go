@@ -91,10 +91,7 @@ func (g *Group) Owner(ctx context.Context, key string) (ShardOwner, error) {
 
 func (g *Group) readShards(ctx context.Context, key *string) (Shards, error) {
 	found, err := g.client.groups.GetShards(ctx, &wire.GetShardsRequest{Group: g.name, PartitionGroup: g.partitionGroup, Key: key})
-	if err != nil {
-		return Shards{}, err
-	}
-	return shardsFromWire(found), nil
+	return shardsFromWire(found), err
 }
 
 // WatchShards yields the owners of all shards, and then those that change. After a broken connection it yields all
