@@ -1,7 +1,5 @@
 """A barrier that opens when a group has enough members."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 

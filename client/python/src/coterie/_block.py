@@ -1,7 +1,5 @@
 """The result of a method that holds something only inside an `async with` block."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, AsyncContextDecorator, asynccontextmanager

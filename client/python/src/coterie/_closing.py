@@ -6,8 +6,6 @@
 Locks are granted while the client is `closing`, because a holder or a handler may need another one to finish.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The conversion between an application's values and the bytes of tasks and replies."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Any, overload

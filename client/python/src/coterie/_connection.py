@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AbstractContextManager, closing, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from uuid import UUID, uuid4
 
 from google.protobuf.message import Message
@@ -33,8 +33,6 @@ from coterie.v1 import coterie_pb2 as v1
 if TYPE_CHECKING:
     from opentelemetry.trace import TracerProvider
 
-A = TypeVar("A", bound=Message)
-T = TypeVar("T")
 
 RETRYABLE_CODES = frozenset(
     {"unreachable", "disconnected", "waiting_for_management_group", "overloaded", "shutting_down"}
@@ -135,7 +133,7 @@ class Connection:
                 else:
                     link.close_soon()
 
-    def shield(self, cleanup: Awaitable[T]) -> Awaitable[T]:
+    def shield[T](self, cleanup: Awaitable[T]) -> Awaitable[T]:
         """Runs a cleanup to completion, even if the caller is cancelled."""
         return asyncio.shield(self._track(cleanup))
 
@@ -143,7 +141,7 @@ class Connection:
         """Runs the cleanup of a cancelled or failed call. Waits only briefly, and ignores its errors."""
         await asyncio.wait((self._track(cleanup),), timeout=CLEANUP_GRACE)
 
-    def _track(self, cleanup: Awaitable[T]) -> asyncio.Future[T]:
+    def _track[T](self, cleanup: Awaitable[T]) -> asyncio.Future[T]:
         running = detach(cleanup)
         self._cleanups.add(running)
         running.add_done_callback(self._cleanups.discard)
@@ -153,13 +151,13 @@ class Connection:
         """Returns a context with the span of one request."""
         return start_span(self.tracer, method)
 
-    def read(
+    def read[A: Message](
         self, method: str, message: Message, answer: type[A], *, within: float | None = None
     ) -> Coroutine[Any, Any, A]:
         """Sends a read to `Service/Method`, and retries it for `within` seconds (default: the client's timeout)."""
         return self._call(method, message, answer, None, within, is_write=False)
 
-    def write(
+    def write[A: Message](
         self,
         method: str,
         message: Message,
@@ -171,7 +169,7 @@ class Connection:
         """Sends a write like `read`. The cluster applies it once, because it deduplicates the attempts by their ID."""
         return self._call(method, message, answer, request, within, is_write=True)
 
-    async def once(self, method: str, message: Message, answer: type[A]) -> A:
+    async def once[A: Message](self, method: str, message: Message, answer: type[A]) -> A:
         """Sends a request that the cluster cannot deduplicate. Retries only if it cannot have reached the sidecar."""
         deadline = now() + self.timeout
         backoff = pauses(CALL_BACKOFF)
@@ -184,7 +182,7 @@ class Connection:
                     raise
             await asyncio.sleep(delay)
 
-    async def wait(
+    async def wait[A: Message](
         self, method: str, message: Message, answer: type[A], check: Callable[[], Awaitable[object]] | None = None
     ) -> A:
         """Sends a wait that has no deadline, and repeats it after every error that may pass, unless `check` fails."""
@@ -199,7 +197,7 @@ class Connection:
             if check is not None:
                 await check()
 
-    def open(
+    def open[A: Message](
         self, method: str, message: Message, answer: type[A], *, within: float | None = None, span: Span = UNTRACED
     ) -> Stream[A]:
         """Opens a server stream, without retries.
@@ -209,7 +207,7 @@ class Connection:
         """
         return self._open(method, message, answer, within or self.timeout, span.headers, STREAM_WINDOW)
 
-    def _open(  # noqa: PLR0913, PLR0917
+    def _open[A: Message](  # noqa: PLR0913, PLR0917
         self, method: str, message: Message, answer: type[A], within: float, headers: Headers, window: int
     ) -> Stream[A]:
         changed = asyncio.Event()
@@ -217,7 +215,7 @@ class Connection:
         call.send(message.SerializeToString(), is_last=True)
         return Stream(call, changed, answer, within)
 
-    async def persist(
+    async def persist[T](
         self,
         attempt: Callable[[float], Awaitable[T]],
         within: float | None = None,
@@ -242,7 +240,7 @@ class Connection:
                 deadline = now() + after_wait()
             await retries.pause(last, deadline)
 
-    async def _call(  # noqa: PLR0913
+    async def _call[A: Message](  # noqa: PLR0913
         self,
         method: str,
         message: Message,
@@ -268,19 +266,19 @@ class Connection:
             if write is not None:
                 write.close()
 
-    def _attempt(
+    def _attempt[A: Message](
         self, method: str, message: Message, answer: type[A], write: WriteIdentity | None, deadline: float
     ) -> Awaitable[A]:
         send = self._send if self.tracer is None else self._send_traced
         return send(method, message, answer, write, deadline)
 
-    async def _send_traced(
+    async def _send_traced[A: Message](
         self, method: str, message: Message, answer: type[A], write: WriteIdentity | None, deadline: float
     ) -> A:
         with self.span(method) as span:
             return await self._send(method, message, answer, write, deadline, span)
 
-    async def _send(  # noqa: PLR0913, PLR0917
+    async def _send[A: Message](  # noqa: PLR0913, PLR0917
         self,
         method: str,
         message: Message,
@@ -321,7 +319,7 @@ class Connection:
                 raise
             raise for_request(Error("unknown", error.message, "later"), ids) from None
 
-    async def _unary(  # noqa: PLR0913, PLR0917
+    async def _unary[A: Message](  # noqa: PLR0913, PLR0917
         self, method: str, message: Message, answer: type[A], ids: WriteId | None, deadline: float, span: Span
     ) -> A:
         left = min(deadline - now(), TIMEOUT_MAX)

@@ -1,10 +1,7 @@
 """A consumer of a queue, and the tasks that it gets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
@@ -17,8 +14,6 @@ from coterie._stream import Stream
 from coterie._types import limit_from_wire, limit_to_wire
 from coterie._value import Value, reason_to_wire, to_bytes
 from coterie.v1 import coterie_pb2 as v1
-
-A = TypeVar("A", bound=Message)
 
 CREDIT_MAX = 256
 """The most tasks that a consumer can hold at once."""
@@ -117,7 +112,9 @@ class Task:
     async def _settle(self, call: str, request: Callable[..., Message], **fields: object) -> v1.SettleResponse:
         return await self._write(call, request, v1.SettleResponse, **fields)
 
-    async def _write(self, call: str, request: Callable[..., Message], answer: type[A], **fields: object) -> A:
+    async def _write[A: Message](
+        self, call: str, request: Callable[..., Message], answer: type[A], **fields: object
+    ) -> A:
         queue = self._queue
         message = request(
             group=queue.group,

@@ -1,7 +1,5 @@
 """Counters, rate limiters and latches. Each is one map entry that holds a decimal number."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from coterie._connection import WAIT_MS_MAX

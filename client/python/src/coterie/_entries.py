@@ -1,7 +1,5 @@
 """Reads, writes and watches the entries of a map."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from dataclasses import dataclass
 

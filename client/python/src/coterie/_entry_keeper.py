@@ -1,7 +1,5 @@
 """Keeps a client's ephemeral entries. The sidecar deletes them once no stream has named their owner for a while."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The SDK's exception, and its conversion from the sidecar's statuses and failures."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal
 from urllib.parse import unquote

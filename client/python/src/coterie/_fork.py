@@ -4,8 +4,6 @@ A child inherits sockets, which would keep the parent's memberships and locks al
 gives them up, and connects anew. uWSGI forks without Python's fork hooks, so every call also compares the process ID.
 """
 
-from __future__ import annotations
-
 import _socket
 import _thread
 import os

@@ -1,13 +1,11 @@
 """The handle to a group."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from google.protobuf.message import Message as ProtobufMessage
 
@@ -44,8 +42,6 @@ from coterie._value import check_text
 from coterie._watch import Watch
 from coterie._worker import GRACE_DEFAULT, Worker
 from coterie.v1 import coterie_pb2 as v1
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -179,7 +175,7 @@ class Group(Handle):
         async with membership(self.connection, request) as member:
             yield member
 
-    async def lead(
+    async def lead[T](
         self,
         work: Callable[[Term], Coroutine[Any, Any, T]],
         metadata: Mapping[str, str] | None = None,

@@ -1,7 +1,5 @@
 """Joins the pages in which a large group arrives."""
 
-from __future__ import annotations
-
 from coterie._connection import Connection
 from coterie._types import Consistency
 from coterie.v1 import coterie_pb2 as v1

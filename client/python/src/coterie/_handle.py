@@ -1,7 +1,5 @@
 """The base class of the handles to groups, maps, locks, queues and messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Shows the sidecar that a worker's handlers are alive, and cancels those whose tasks are lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

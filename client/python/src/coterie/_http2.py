@@ -10,8 +10,6 @@ windows, because a frame costs it as much time as several operations.
 A sidecar of an earlier release would skip the fields that it does not know. So calls also wait for a version check.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import deque

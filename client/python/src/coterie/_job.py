@@ -1,7 +1,5 @@
 """Calls a worker's handler for one task, and settles the task with its outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import re

@@ -3,8 +3,6 @@
 Some text is both UTF-8 and base64. So a model's field that declares no form neither writes nor reads such text.
 """
 
-from __future__ import annotations
-
 import re
 from binascii import a2b_base64, b2a_base64
 from contextlib import suppress

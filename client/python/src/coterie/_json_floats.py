@@ -1,7 +1,5 @@
 """Refuses a number that `float` would turn into infinity, zero or another integer."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from math import isinf
 from sys import float_info

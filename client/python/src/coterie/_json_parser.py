@@ -1,7 +1,5 @@
 """Parses JSON, and refuses what `json.loads` would drop or change."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Converts Pydantic's models and dataclasses. Pydantic is optional, so only one of its classes leads to its import."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection
 from dataclasses import replace

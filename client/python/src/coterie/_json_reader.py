@@ -1,7 +1,5 @@
 """Reads JSON as a given type. The type is analysed once, into one function for each of its parts."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections import Counter, OrderedDict, abc, deque

@@ -1,7 +1,5 @@
 """Reads a value back before it is sent, if its type has a form that a reader could take for something else."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Copies a model's core schema, with the codec's rules for bytes, numbers, keys and unions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Any

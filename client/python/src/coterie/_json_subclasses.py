@@ -3,8 +3,6 @@
 The same walk refuses a `dict` whose keys Pydantic would merge.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping

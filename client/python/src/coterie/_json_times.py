@@ -1,7 +1,5 @@
 """The forms of ISO 8601 that other SDKs use, and that the standard library lacks."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta
 from decimal import Decimal

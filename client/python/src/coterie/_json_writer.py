@@ -1,7 +1,5 @@
 """Writes values as the JSON that all SDKs read. docs/reference/values.md has the forms."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

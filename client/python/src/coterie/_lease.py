@@ -1,7 +1,5 @@
 """The lease of a held lock or share: its validity, renewal and release."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

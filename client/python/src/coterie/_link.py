@@ -1,7 +1,5 @@
 """What a client has on one event loop of one process: its connection, its operation streams and its client IDs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Awaitable, Callable

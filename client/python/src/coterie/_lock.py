@@ -1,7 +1,5 @@
 """The handle to a lock, and the acquisition of a lock or a share."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from abc import ABC, abstractmethod

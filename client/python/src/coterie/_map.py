@@ -1,7 +1,5 @@
 """The handle to a map."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from coterie._counter import Counter, Latch, RateLimiter

@@ -8,8 +8,6 @@ Leadership is valid from *before* the Self call that confirmed it. A pushed stat
 process was paused, so a push never grants leadership: it only triggers a Self call.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping

@@ -1,7 +1,5 @@
 """Direct messages to the members of a group, and their replies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, field

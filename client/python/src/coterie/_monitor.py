@@ -1,7 +1,5 @@
 """Confirms a claim at the sidecar, ends its validity on time, and logs why it was lost."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterator

@@ -7,8 +7,6 @@
 Every call takes this path, so it has no task and no timer for an operation. One timer serves the earliest deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

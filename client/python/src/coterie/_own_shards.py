@@ -3,8 +3,6 @@
 As for a leader, shards are valid from before the SelfShards call that confirmed them, and a push only triggers a call.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable, Mapping

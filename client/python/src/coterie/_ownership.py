@@ -9,8 +9,6 @@
 | lost, or a new token | cancelled | cancelled | forgotten |
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import weakref

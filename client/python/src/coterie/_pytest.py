@@ -1,7 +1,5 @@
 """The plugin that pytest loads through the package's entry point."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The handle to a task queue, and what its producers get from it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

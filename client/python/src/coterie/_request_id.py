@@ -4,8 +4,6 @@ A request ID starts with a number in place of a date. The number starts at the w
 of other clients, and then rises with the monotonic clock. It jumps when a partition finds it too low.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Async iterators that reopen their streams after a broken connection."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 import weakref

@@ -1,7 +1,5 @@
 """Backoff, and the retry of an application's operations."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -7,8 +7,6 @@ A run's cancellation fires when it leaves `running`. Its own tasks are those tha
 Any other task that it has created may serve the whole process, as a library's pool does, and is left alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import types
 from collections.abc import Awaitable, Callable, Generator, Iterable

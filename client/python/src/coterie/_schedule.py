@@ -1,7 +1,5 @@
 """The schedules of a queue, and their conversion from the wire format."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Semaphores and read-write locks: locks that are held in shares."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 

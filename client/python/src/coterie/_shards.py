@@ -1,7 +1,5 @@
 """Who owns the shards of a group."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

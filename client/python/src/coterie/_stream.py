@@ -1,7 +1,5 @@
 """The responses of one gRPC call. A wait for them can be cancelled without closing the call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

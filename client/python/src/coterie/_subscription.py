@@ -1,7 +1,5 @@
 """Calls an application's function at each change of a group's leader."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable

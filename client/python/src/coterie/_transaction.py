@@ -1,7 +1,5 @@
 """The conditions, changes and results of `Map.transact`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from coterie._types import Revision, period_to_wire

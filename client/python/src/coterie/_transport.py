@@ -3,8 +3,6 @@
 It is no asyncio transport, because that cannot be closed after its loop has ended, nor given up in a forked child.
 """
 
-from __future__ import annotations
-
 import _socket
 import asyncio
 import contextvars

@@ -1,7 +1,5 @@
 """The public data types of groups, and their conversions from the wire format."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The watch of a group."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
 

@@ -8,14 +8,12 @@ the drain, so that it stops the deliveries, and the tasks that return when the c
 A queue whose handlers all hang is drained in the same way, and gets a new consumer when one of them returns.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 from coterie import _fork
 from coterie._codec import JSON, Codec
@@ -35,9 +33,6 @@ from coterie._traces import create_untraced_task
 from coterie._types import confirm_timeout_to_wire
 from coterie.v1 import coterie_pb2 as v1
 
-T = TypeVar("T")
-R = TypeVar("R")
-
 GRACE_DEFAULT = 25.0
 """Seconds that handlers get to finish. Kubernetes kills a pod 30 s after SIGTERM by default."""
 
@@ -56,7 +51,7 @@ class Worker:
         self._was_stopped = False
         self._stopping = asyncio.Event()
 
-    def handle(  # noqa: PLR0913
+    def handle[T, R](  # noqa: PLR0913
         self,
         queue: str,
         handler: Callable[[Job[T]], Awaitable[R]],

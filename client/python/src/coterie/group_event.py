@@ -1,7 +1,5 @@
 """The events of `Group.watch`. Match on `Event.kind`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from coterie._error import Error

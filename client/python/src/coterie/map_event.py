@@ -1,7 +1,5 @@
 """The events of `Map.watch`. Match on `Event.kind`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from coterie._types import Revision, SessionState

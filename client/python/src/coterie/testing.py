@@ -1,7 +1,5 @@
 """Runs a real sidecar for the tests of an application. With pytest, ask for the fixture `coterie_sidecar`."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

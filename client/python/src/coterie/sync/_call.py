@@ -10,8 +10,6 @@ A thread cannot be cancelled. So each callback, and each block that holds a lock
 the blocking calls inside it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect
@@ -89,21 +87,15 @@ def timeout(seconds: float | None) -> Iterator[None]:
     A call that is not done by then is cancelled, and raises `TimeoutError`. Other code is not interrupted. A call that
     releases or closes something gets a second even after that. With 0, a call only returns what has already arrived.
     """
-    token = _deadline.set(min(_deadline.get(), math.inf if seconds is None else now() + seconds))
-    try:
+    with _deadline.set(min(_deadline.get(), math.inf if seconds is None else now() + seconds)):
         yield
-    finally:
-        _deadline.reset(token)
 
 
 @contextmanager
 def shield() -> Iterator[None]:
     """Lets the blocking calls in a `with` block run although their work is cancelled, as for a last checkpoint."""
-    token = _scopes.set(())
-    try:
+    with _scopes.set(()):
         yield
-    finally:
-        _scopes.reset(token)
 
 
 def is_cancelled() -> bool:

@@ -1,12 +1,10 @@
 """Groups, memberships and leadership."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import partial
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 import coterie as aio
 from coterie.group_event import Event
@@ -16,8 +14,6 @@ from coterie.sync._message import Message, Messages
 from coterie.sync._queue import Queue
 from coterie.sync._worker import Worker
 from coterie.sync._wrap import Field, Handle, Owned, StreamIterator, Wrapper, block, blocking, cleanup, direct, handle
-
-T = TypeVar("T")
 
 
 class Member(Owned[aio.Member]):
@@ -39,7 +35,7 @@ class Member(Owned[aio.Member]):
         """Returns the term if this member may act as leader at this moment; see `coterie.Member.guard`."""
         return self._inner.guard() if self._is_own() else None
 
-    def lead(self, work: Callable[[aio.Term], T]) -> T:
+    def lead[T](self, work: Callable[[aio.Term], T]) -> T:
         """Runs `work(term)` in this thread while this member leads, and returns its result; see `coterie.Member.lead`.
 
         A thread cannot be stopped from outside. When leadership ends, the blocking calls of `work` raise `Cancelled`,
@@ -111,7 +107,7 @@ class Group(Handle[aio.Group]):
     barrier = handle(aio.Group.barrier, Barrier)
     worker = handle(aio.Group.worker, Worker)
 
-    def lead(
+    def lead[T](
         self,
         work: Callable[[aio.Term], T],
         metadata: Mapping[str, str] | None = None,

@@ -1,7 +1,5 @@
 """A queue from the SDK's thread to one thread or greenlet. A greenlet that waits for it lets the others run."""
 
-from __future__ import annotations
-
 import _queue
 import _socket
 import sys

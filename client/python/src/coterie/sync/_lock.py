@@ -1,7 +1,5 @@
 """Locks, semaphores and read-write locks, and what they grant."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from abc import ABC, abstractmethod

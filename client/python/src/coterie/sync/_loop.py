@@ -4,8 +4,6 @@ That is a real thread under gevent and eventlet too. In a greenlet, the loop wou
 and Django would refuse their queries. It would also stop renewing leases whenever a request does not yield.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -14,15 +12,13 @@ import selectors
 import sys
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from coterie import _fork
 from coterie._clock import now
 from coterie._error import Error
 from coterie._unpatched import has_eventlet_patches, original, start_thread
 from coterie.sync._inbox import Inbox, new_inbox
-
-T = TypeVar("T")
 
 POLL_IN, POLL_OUT = select.POLLIN, select.POLLOUT
 
@@ -89,7 +85,7 @@ class LoopThread:
         """Returns whether the loop belongs to this process."""
         return self.process is _fork.current()
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task, and keeps it alive. Call it on the loop."""
         task = self.loop.create_task(work)
         self._tasks.add(task)

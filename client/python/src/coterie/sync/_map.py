@@ -1,7 +1,5 @@
 """Maps, their watches, and the handles that count in an entry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Direct messages to the members of a group."""
 
-from __future__ import annotations
-
 import coterie as aio
 from coterie.sync._wrap import Field, Handle, StreamIterator, Wrapper, blocking, handle
 

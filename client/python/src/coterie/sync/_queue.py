@@ -1,7 +1,5 @@
 """Task queues, with their producers and consumers."""
 
-from __future__ import annotations
-
 from typing import Any, Unpack
 
 import coterie as aio

@@ -1,7 +1,5 @@
 """The retry of an application's blocking operations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import coterie as aio

@@ -1,18 +1,12 @@
 """A worker whose handlers are plain functions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack, closing
-from typing import TypeVar
 
 import coterie as aio
 from coterie.sync import _loop
 from coterie.sync._call import ThreadPool, check_plain, run
 from coterie.sync._wrap import Wrapper
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 class Worker(Wrapper[aio.Worker]):
@@ -38,7 +32,7 @@ class Worker(Wrapper[aio.Worker]):
 
             run(run_in_pools)
 
-    def handle(  # noqa: PLR0913
+    def handle[T, R](  # noqa: PLR0913
         self,
         queue: str,
         handler: Callable[[aio.Job[T]], R],

@@ -1,7 +1,5 @@
 """Derives the methods of the synchronous classes from the asyncio ones, with their signatures and documentation."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import os
