@@ -1,14 +1,15 @@
 """A barrier that opens when a group has enough members."""
 
-from collections.abc import AsyncIterator, Mapping
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from dataclasses import dataclass
 
 from coterie._block import block
 from coterie._connection import WAIT_MS_MAX
-from coterie._entrant import until_open
 from coterie._error import Error
 from coterie._handle import Handle
 from coterie._member import Member, join_request, membership
+from coterie._stream import detach
 from coterie.v1 import coterie_pb2 as v1
 
 
@@ -35,7 +36,7 @@ class Barrier:
         request = join_request(self._group, metadata, zone=zone, candidate=candidate)
         request.outlasts_drain = True
         async with membership(self._group.connection, request) as member:
-            await until_open(self._filled(member.id), member.ended())
+            await _until_open(self._filled(member.id), member.ended())
             yield member
 
     async def wait(self) -> None:
@@ -54,3 +55,18 @@ class Barrier:
             wait_ms=WAIT_MS_MAX,
         )
         await group.connection.wait("Groups/WaitForMembers", message, v1.WaitForMembersResponse)
+
+
+async def _until_open(opening: Awaitable[None], leaving: Awaitable[object]) -> None:
+    """Waits for the barrier, and fails if the membership ends first. Without a sidecar, only the member knows that."""
+    opened, ended = detach(opening), detach(leaving)
+    try:
+        done, _ = await asyncio.wait((opened, ended), return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        ended.cancel()
+        opened.cancel()
+        # The wait is withdrawn before the member leaves.
+        await asyncio.wait((opened,))
+    if opened not in done:
+        raise Error("member_unknown", "the membership ended before the barrier opened; enter again")
+    opened.result()

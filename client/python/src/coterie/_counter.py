@@ -1,12 +1,14 @@
 """Counters, rate limiters and latches. Each is one map entry that holds a decimal number."""
 
+import codecs
+import re
 from dataclasses import dataclass
 
 from coterie._connection import WAIT_MS_MAX
 from coterie._entries import MapEntries
 from coterie._error import Error
-from coterie._number import number_in
 from coterie._types import period_to_wire
+from coterie.map_event import Entry
 from coterie.v1 import coterie_pb2 as v1
 
 
@@ -25,7 +27,7 @@ class Counter:
 
     async def get(self) -> int:
         """Reads the counter."""
-        return number_in(await self._map.get(self.key))
+        return _number_in(await self._map.get(self.key))
 
     async def reserve(self, count: int) -> range:
         """Adds `count`, and returns the numbers that it took, which no other call gets. A new counter starts with 1."""
@@ -114,7 +116,7 @@ class Latch:
 
     async def remaining(self) -> int:
         """Reads how many events are missing."""
-        return max(self.count - number_in(await self._map.get(self.key)), 0)
+        return max(self.count - _number_in(await self._map.get(self.key)), 0)
 
     async def wait(self) -> None:
         """Waits until the latch is open."""
@@ -141,3 +143,12 @@ async def _add_up_to(map: MapEntries, key: str, by: int, limit: int, ttl: float 
         if error.code == "out_of_range":
             return None
         raise
+
+
+def _number_in(entry: Entry | None) -> int:
+    """Reads a number. As the sidecar does, it accepts what shells and editors add."""
+    if entry is None or not (text := entry.value.removeprefix(codecs.BOM_UTF8).strip()):
+        return 0
+    if not re.fullmatch(rb"[+-]?[0-9]{1,19}", text):
+        raise Error("invalid_argument", f"the value of {entry.key!r} is not a decimal number")
+    return int(text)

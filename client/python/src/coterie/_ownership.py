@@ -95,11 +95,10 @@ ShardWork = Callable[[Shard], Awaitable[object]]
 ShardHandler = Callable[[Shard, Message], Awaitable[object]]
 
 
-async def until_accepted(call: Callable[[], Awaitable[object]]) -> None:
+async def until_accepted[T](call: Callable[[], Awaitable[T]]) -> T:
     while True:
         with suppress(Error):
-            await call()
-            return
+            return await call()
         await asyncio.sleep(RETRY_DELAY)
 
 
@@ -295,11 +294,9 @@ class Ownership:
 
         membership, text = self._membership, reason_to_wire(describe(error))
         message = v1.FailShardRequest(**membership.fields, shard=self._index, token=self.token, error=text)
-        while True:
-            with suppress(Error):
-                response = await membership.connection.read("Groups/FailShard", message, v1.FailShardResponse)
-                return response.retry_ms / 1_000
-            await asyncio.sleep(RETRY_DELAY)
+        connection = membership.connection
+        response = await until_accepted(lambda: connection.read("Groups/FailShard", message, v1.FailShardResponse))
+        return response.retry_ms / 1_000
 
     async def _release(self) -> None:
         if not self.is_over():

@@ -11,7 +11,7 @@ from coterie._error import Error
 from coterie._handle import GroupPart
 from coterie._retry import STREAM_BACKOFF, pauses
 from coterie._schedule import Missed, Schedule, schedule_from_wire
-from coterie._types import MemberId, limit_to_wire, period_to_wire
+from coterie._types import MemberId, limit_from_wire, limit_to_wire, period_to_wire
 from coterie._value import Value, check_text, to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
@@ -248,11 +248,8 @@ class Queue(GroupPart):
 
         The list is read page by page, so it may reflect concurrent changes.
         """
-        after = 0
+        message = v1.ListDeadRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
         while True:
-            message = v1.ListDeadRequest(
-                group=self.group, partition_group=self.partition_group, queue=self.name, after=after
-            )
             page = await self.connection.read("Tasks/ListDead", message, v1.ListDeadResponse)
             for item in page.letters:
                 member = MemberId(item.member) if item.member else None
@@ -261,7 +258,7 @@ class Queue(GroupPart):
                 )
             if not page.more:
                 return
-            after = page.letters[-1].task
+            message.after = page.letters[-1].task
 
     async def redrive(self, task: int | Literal["all"] = "all") -> int:
         """Returns a dead letter to the queue, with its full number of attempts.
@@ -429,7 +426,7 @@ class Submitted:
 
 
 def queue_from_wire(queue: v1.Queue) -> QueueInfo:
-    oldest = queue.oldest_ms / 1_000 if queue.oldest_ms else None
+    oldest = limit_from_wire(queue.oldest_ms)
     counts = queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers
     return QueueInfo(*counts, oldest, queue.blocked, queue.halt_on_dead_letter, queue.halted_sequences)
 
