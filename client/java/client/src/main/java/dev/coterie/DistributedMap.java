@@ -329,10 +329,4 @@ public final class DistributedMap<V> {
     addFence(request::setFence);
     return request.setLimit(ENTRIES_IN_PAGE);
   }
-
-  Wire.WatchMapRequest.Builder watchRequest(String prefix) {
-    var request = Wire.WatchMapRequest.newBuilder().setMap(name).setPartitionGroup(partitionGroup);
-    addFence(request::setFence);
-    return request.setPrefix(prefix);
-  }
 }

@@ -29,7 +29,10 @@ final class MapWatch<V> extends Watch<Wire.MapEvent> {
     // The sidecar repeats an incomplete snapshot or transaction.
     transaction.clear();
     isInSnapshot = false;
-    return map.watchRequest(prefix).setAfter(position);
+
+    var request = Wire.WatchMapRequest.newBuilder().setMap(map.name()).setPartitionGroup(map.partitionGroup);
+    map.addFence(request::setFence);
+    return request.setPrefix(prefix).setAfter(position);
   }
 
   @Override

@@ -26,7 +26,7 @@ public final class MessageConsumer<T, R> {
 
   /** Returns a stream that calls the sink on the I/O thread. */
   ResumingStream<Wire.ReceiveResponse> stream(Consumer<Wire.DirectMessage> sink) {
-    return new ResumingStream<>(topic.caller().transport, Route.RECEIVE) {
+    return new ResumingStream<>(topic.caller().transport, Route.RECEIVE, "member_unknown", "group_unknown") {
       @Override
       MessageLite.Builder request() {
         return Wire.ReceiveRequest.newBuilder().setGroup(topic.groupName()).setPartitionGroup(topic.partitionGroup())
@@ -40,14 +40,6 @@ public final class MessageConsumer<T, R> {
         } else {
           done.complete(null);
         }
-      }
-
-      @Override
-      void onBreak(Throwable error) {
-        if (wasOpen() && Errors.hasCode(error, "member_unknown", "group_unknown")) {
-          done.complete(null);
-        }
-        super.onBreak(error);
       }
     };
   }

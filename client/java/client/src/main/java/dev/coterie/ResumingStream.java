@@ -12,14 +12,17 @@ abstract class ResumingStream<M> {
   Runnable onOpen = () -> {};
   private final Transport transport;
   private final Route<M> route;
+  private final String[] endCodes;
   private Executor reader = Runnable::run;
   private GrpcCall current;
   private boolean wasOpen;
   private int failures;
 
-  ResumingStream(Transport transport, Route<M> route) {
+  /** Once the stream has been open, an error with one of the end codes is its normal end. */
+  ResumingStream(Transport transport, Route<M> route, String... endCodes) {
     this.transport = transport;
     this.route = route;
+    this.endCodes = endCodes;
   }
 
   /** Returns the request of the next stream. */
@@ -29,7 +32,9 @@ abstract class ResumingStream<M> {
 
   /** Decides about a broken stream, which is opened again unless this completes {@link #done}. */
   void onBreak(Throwable error) {
-    if (!Errors.isTemporary(error)) {
+    if (wasOpen && Errors.hasCode(error, endCodes)) {
+      done.complete(null);
+    } else if (!Errors.isTemporary(error)) {
       done.completeExceptionally(error);
     }
   }

@@ -10,7 +10,7 @@ final class ShardWatch extends ResumingStream<Wire.ShardsEvent> {
   private final Consumer<Wire.Shards> sink;
 
   ShardWatch(DistributedGroup group, Consumer<Wire.Shards> sink) {
-    super(group.caller.transport, Route.WATCH_SHARDS);
+    super(group.caller.transport, Route.WATCH_SHARDS, "group_unknown");
     this.group = group;
     this.sink = sink;
   }
@@ -27,13 +27,5 @@ final class ShardWatch extends ResumingStream<Wire.ShardsEvent> {
     } else if (event.hasDeleted()) {
       done.complete(null);
     }
-  }
-
-  @Override
-  void onBreak(Throwable error) {
-    if (wasOpen() && Errors.hasCode(error, "group_unknown")) {
-      done.complete(null);
-    }
-    super.onBreak(error);
   }
 }

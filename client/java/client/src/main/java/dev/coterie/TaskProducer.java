@@ -8,11 +8,7 @@ public final class TaskProducer<T, R> {
   private final Topic<T, R> queue;
   private final Wire.SubmitRequest options;
 
-  TaskProducer(Topic<T, R> queue, SubmitOptions options) {
-    this(queue, options.wire, "");
-  }
-
-  private TaskProducer(Topic<T, R> queue, Wire.SubmitRequest options, String sequence) {
+  TaskProducer(Topic<T, R> queue, Wire.SubmitRequest options, String sequence) {
     this.queue = queue;
     this.options = options.toBuilder().setSequence(sequence).build();
   }

@@ -21,7 +21,8 @@ public final class TaskService {
   /** Returns the producer of a queue, with codecs for its values and replies. */
   public <T, R> TaskProducer<T, R> producer(String name, Codec<T> values, Codec<R> replies) {
     var queue = new Topic<>(group, name, values, replies);
-    return group.handles.get(() -> new TaskProducer<>(queue, SubmitOptions.defaults()), TaskProducer.class, queue);
+    return group.handles.get(
+        () -> new TaskProducer<>(queue, SubmitOptions.defaults().wire, ""), TaskProducer.class, queue);
   }
 
   /** Returns the consumer of a queue, with text values and replies. */

@@ -15,7 +15,6 @@ final class Transport {
   private final List<OperationStream> ordinaryStreams = new ArrayList<>();
   private final List<OperationStream> priorityStreams = new ArrayList<>();
   private final VersionCheck versionCheck = new VersionCheck(this::openUnchecked);
-  private boolean isClosed;
 
   Transport(IoLoop loop, Endpoint endpoint, String token) {
     this.loop = loop;
@@ -36,7 +35,7 @@ final class Transport {
   }
 
   private void openUnchecked(GrpcCall call) {
-    if (isClosed) {
+    if (loop.isClosed()) {
       call.fail(Errors.closed());
     } else if (!call.ended.isDone()) {
       try {
@@ -65,7 +64,6 @@ final class Transport {
   }
 
   void close() {
-    isClosed = true;
     connections.forEach(connection -> connection.close(Errors.closed()));
   }
 }
