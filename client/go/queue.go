@@ -131,8 +131,7 @@ func (q *Queue) submit(ctx context.Context, key string, value []byte) (*Submitte
 
 	var member *uint64
 	if q.options.Member != nil {
-		id := uint64(q.options.Member.memberID())
-		member = &id
+		member = new(uint64(q.options.Member.memberID()))
 	}
 
 	state, err := q.group.client.tasks.Submit(ctx, &wire.SubmitRequest{
@@ -184,10 +183,7 @@ type QueueInfo struct {
 func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 	request := &wire.GetQueueRequest{Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name}
 	found, err := q.group.client.tasks.Get(ctx, request)
-	if err != nil {
-		return QueueInfo{}, err
-	}
-	return queueInfo(found), nil
+	return queueInfo(found), err
 }
 
 // QueueConfig holds the settings of a queue. A nil field keeps its value.
@@ -202,17 +198,14 @@ func (q *Queue) Configure(ctx context.Context, config QueueConfig) (QueueInfo, e
 	found, err := q.group.client.tasks.ConfigureQueue(ctx, &wire.ConfigureQueueRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, HaltOnDeadLetter: config.HaltOnDeadLetter,
 	})
-	if err != nil {
-		return QueueInfo{}, err
-	}
-	return queueInfo(found), nil
+	return queueInfo(found), err
 }
 
 func queueInfo(found *wire.Queue) QueueInfo {
 	return QueueInfo{
-		Ready: found.Ready, Delayed: found.Delayed, Held: found.Held, Dead: found.Dead, Consumers: found.Consumers,
-		Oldest: optionalTime(found.OldestMs), Blocked: found.Blocked,
-		HaltOnDeadLetter: found.HaltOnDeadLetter, HaltedSequences: found.HaltedSequences,
+		Ready: found.GetReady(), Delayed: found.GetDelayed(), Held: found.GetHeld(), Dead: found.GetDead(),
+		Consumers: found.GetConsumers(), Oldest: optionalTime(found.GetOldestMs()), Blocked: found.GetBlocked(),
+		HaltOnDeadLetter: found.GetHaltOnDeadLetter(), HaltedSequences: found.GetHaltedSequences(),
 	}
 }
 
@@ -439,8 +432,7 @@ func (t *Task) RequeueBecause(ctx context.Context, reason string) error {
 
 // RequeueAfter is like [Task.Requeue], with this delay instead of the backoff. At most 366 days.
 func (t *Task) RequeueAfter(ctx context.Context, delay time.Duration) error {
-	delayMs := wireMilliseconds(delay)
-	return t.requeue(ctx, &wire.RequeueRequest{DelayMs: &delayMs})
+	return t.requeue(ctx, &wire.RequeueRequest{DelayMs: new(wireMilliseconds(delay))})
 }
 
 func (t *Task) requeue(ctx context.Context, request *wire.RequeueRequest) error {
