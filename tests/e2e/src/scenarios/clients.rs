@@ -5,7 +5,6 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::entry::{Needs, Scenario, scenario};
 use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{self, BACKUPS, CLUSTERS, READY_TIMEOUT, patch_spec, wait_ready, wait_reason};
@@ -14,60 +13,6 @@ use crate::manifests::{self, CLUSTER};
 use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
-
-pub(super) const CLIENT_ADMISSION: Scenario = scenario(
-    "client_admission",
-    false,
-    70,
-    Needs::Operator,
-    client_admission,
-    "more memory for members and an invalid spec stop no client pod; what does stop one is reported with its fix",
-);
-
-pub(super) const CLIENTS_AFTER_RESTORE: Scenario = scenario(
-    "clients_after_restore",
-    false,
-    90,
-    Needs::Operator,
-    clients_after_restore,
-    "a running client follows its Cluster through a restore and two re-creations, and logs why",
-);
-
-pub(super) const FORCED_RELEASE: Scenario = scenario(
-    "forced_release",
-    false,
-    30,
-    Needs::Operator,
-    forced_release,
-    "a lock that an injected pod holds is released by force, and its command is stopped",
-);
-
-pub(super) const OPERATOR_MEMORY: Scenario = scenario(
-    "operator_memory",
-    false,
-    120,
-    Needs::Operator,
-    operator_memory,
-    "the operator counts 2,000 client pods within its default memory limit",
-);
-
-pub(super) const CLIENTS_AFTER_REINSTALL: Scenario = scenario(
-    "clients_after_reinstall",
-    false,
-    120,
-    Needs::Operator,
-    clients_after_reinstall,
-    "a webhook that loses its CA admits pods again at once, and a client of another namespace renews at a new operator",
-);
-
-pub(super) const CHANGED_CLIENT_PODS: Scenario = scenario(
-    "changed_client_pods",
-    false,
-    50,
-    Needs::Operator,
-    changed_client_pods,
-    "a debug copy and a pod with probes as Istio rewrites them start; a pod that loses the class Guaranteed is warned",
-);
 
 pub(super) fn create_cluster(context: &Context<'_>) -> Result<()> {
     context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
@@ -111,7 +56,7 @@ pub(super) fn back_up(context: &Context<'_>, cluster: &str) -> Result<()> {
     context.kube.wait_condition((BACKUPS, "saved"), "Complete", "True", READY_TIMEOUT).map(drop)
 }
 
-fn client_admission(context: &Context<'_>) -> Result<()> {
+pub(super) fn client_admission(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     create_cluster(context)?;
     Page::read("docs/operations/capacity.md")?.run(context, "Raise the memory limit")?;
@@ -151,7 +96,7 @@ fn client_admission(context: &Context<'_>) -> Result<()> {
     kube.wait_condition((CLUSTERS, CLUSTER), "ClientsNotReady", "False", READY_TIMEOUT).map(drop)
 }
 
-fn clients_after_restore(context: &Context<'_>) -> Result<()> {
+pub(super) fn clients_after_restore(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     create_cluster(context)?;
     start(context, &client_pod(context, "web"))?;
@@ -189,7 +134,7 @@ fn clients_after_restore(context: &Context<'_>) -> Result<()> {
     Ok(())
 }
 
-fn forced_release(context: &Context<'_>) -> Result<()> {
+pub(super) fn forced_release(context: &Context<'_>) -> Result<()> {
     create_cluster(context)?;
     let mut holder = client_pod(context, "holder");
     holder["spec"]["restartPolicy"] = "Never".into();
@@ -211,7 +156,7 @@ fn forced_release(context: &Context<'_>) -> Result<()> {
     })
 }
 
-fn operator_memory(context: &Context<'_>) -> Result<()> {
+pub(super) fn operator_memory(context: &Context<'_>) -> Result<()> {
     const PODS: usize = 2_000;
     let restarts = || {
         let counts = "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}";
@@ -251,7 +196,7 @@ fn dry_run(kube: &Kubectl, pod: &Value) -> Result<(Value, String)> {
     Ok((serde_json::from_slice(&output.stdout)?, warnings))
 }
 
-fn changed_client_pods(context: &Context<'_>) -> Result<()> {
+pub(super) fn changed_client_pods(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     create_cluster(context)?;
     start(context, &client_pod(context, "web"))?;
@@ -279,7 +224,7 @@ fn changed_client_pods(context: &Context<'_>) -> Result<()> {
     Ok(())
 }
 
-fn clients_after_reinstall(context: &Context<'_>) -> Result<()> {
+pub(super) fn clients_after_reinstall(context: &Context<'_>) -> Result<()> {
     let team = Context::new(context.installation, "reinstall_team", None)?;
     reinstall_beside(context, &team.kube).and(team.clean_up())
 }

@@ -12,7 +12,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::entry::{Needs, Scenario, scenario};
 use super::examples::apply_example;
 use crate::api::Api;
 use crate::context::Context;
@@ -25,16 +24,6 @@ use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
 use history::History;
-
-/// The expected time includes compiling the Kubernetes libraries with an empty Go cache.
-pub(super) const SHARDED_CONTROLLER: Scenario = scenario(
-    "sharded_controller",
-    false,
-    600,
-    Needs::Nodes,
-    sharded_controller,
-    "three replicas of a controller reconcile 1,000 changing objects through a rollout, a kill and a pause, without overlap",
-);
 
 /// The name of the Deployment, and of its group.
 const APPLICATION: &str = "greeter";
@@ -51,7 +40,8 @@ const RELEASE_TIMEOUT_MS: u64 = 20_000;
 const ENDLESS_WORK_S: u64 = 3_600;
 const TIMEOUT: Duration = seconds(300);
 
-fn sharded_controller(context: &Context<'_>) -> Result<()> {
+/// Its expected time includes compiling the Kubernetes libraries with an empty Go cache.
+pub(super) fn sharded_controller(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     deploy(context)?;
     let mut replicas = Replicas::observe(context)?;

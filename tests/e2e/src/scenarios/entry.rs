@@ -18,6 +18,23 @@ pub(crate) struct Scenario {
     pub(crate) run: fn(&Context<'_>) -> Result<()>,
 }
 
+impl Scenario {
+    pub(super) const fn new(
+        name: &'static str,
+        run: fn(&Context<'_>) -> Result<()>,
+        expected_s: u64,
+        needs: Needs,
+        summary: &'static str,
+    ) -> Self {
+        Self { name, summary, core: false, expected_s, needs, run }
+    }
+
+    /// Adds the scenario to the core set.
+    pub(super) const fn core(self) -> Self {
+        Self { core: true, ..self }
+    }
+}
+
 /// What a scenario requires of the Kubernetes cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
@@ -29,15 +46,4 @@ pub(crate) enum Needs {
     Local,
     /// Nothing: the scenario installs the operator.
     NoOperator,
-}
-
-pub(super) const fn scenario(
-    name: &'static str,
-    core: bool,
-    expected_s: u64,
-    needs: Needs,
-    run: fn(&Context<'_>) -> Result<()>,
-    summary: &'static str,
-) -> Scenario {
-    Scenario { name, summary, core, expected_s, needs, run }
 }

@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::clients;
-use super::entry::{Needs, Scenario, scenario};
 use super::histories::{check_histories, with_clients};
 use crate::api::Api;
 use crate::context::Context;
@@ -17,39 +16,12 @@ use crate::manifests::{CLUSTER, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
 
-pub(super) const API_SERVER_AWAY: Scenario = scenario(
-    "api_server_away",
-    false,
-    75,
-    Needs::Nodes,
-    api_server_away,
-    "the API server is disconnected, and a sidecar is killed meanwhile: it restarts, and the clients' histories are valid",
-);
-
-pub(super) const VOLUME_FULL: Scenario = scenario(
-    "volume_full",
-    false,
-    45,
-    Needs::Nodes,
-    volume_full,
-    "a member's volume is full: a condition reports it, reads continue, and writes resume once space is free",
-);
-
-pub(super) const DEFAULT_DENY: Scenario = scenario(
-    "default_deny",
-    false,
-    240,
-    Needs::Nodes,
-    default_deny,
-    "a namespace denies all traffic by default: the Cluster reports that it waits, and forms with the documented policies",
-);
-
 /// Long enough for Kubernetes to consider the nodes lost.
 const OUTAGE: Duration = seconds(30);
 /// The smallest volume that a Cluster may request.
 const SMALL: &str = "256Mi";
 
-fn api_server_away(context: &Context<'_>) -> Result<()> {
+pub(super) fn api_server_away(context: &Context<'_>) -> Result<()> {
     with_clients(context, &Fixture::apply(context)?, |context, fixture, runtime, clients| {
         runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
         let pod = fixture.pods()?.into_iter().next().context("there is a pod")?;
@@ -78,7 +50,7 @@ fn api_server_away(context: &Context<'_>) -> Result<()> {
     })
 }
 
-fn volume_full(context: &Context<'_>) -> Result<()> {
+pub(super) fn volume_full(context: &Context<'_>) -> Result<()> {
     context.environment.create_small_volumes(SMALL)?;
     let mut cluster = sidecars_alone(CLUSTER);
     cluster["spec"] = json!({"replicas": 1, "managementVoters": 1, "storage": {"size": SMALL}});
@@ -110,7 +82,7 @@ pub(super) fn fill_volume(context: &Context<'_>, pod: &str) -> Result<(String, S
     Ok((node.to_owned(), filler))
 }
 
-fn default_deny(context: &Context<'_>) -> Result<()> {
+pub(super) fn default_deny(context: &Context<'_>) -> Result<()> {
     context.environment.enforce_policies()?;
     let deny = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "deny"},
         "spec": {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}});

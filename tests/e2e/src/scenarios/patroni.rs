@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::entry::{Needs, Scenario, scenario};
 use super::examples::apply_example;
 use crate::context::Context;
 use crate::environment::repository;
@@ -17,20 +16,11 @@ use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
 
-pub(super) const PATRONI: Scenario = scenario(
-    "patroni",
-    false,
-    240,
-    Needs::Nodes,
-    patroni,
-    "the guide's manifest runs PostgreSQL with Patroni; a deleted primary hands over to its standby, and rejoins",
-);
-
 /// The guide's connection string.
 const PRIMARY: &str = "host=postgres-0.postgres,postgres-1.postgres,postgres-2.postgres target_session_attrs=primary";
 const TIMEOUT: Duration = seconds(180);
 
-fn patroni(context: &Context<'_>) -> Result<()> {
+pub(super) fn patroni(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     deploy(context)?;
     // With this TTL, a standby leads in time only if the primary releases its key through the terminating sidecar.

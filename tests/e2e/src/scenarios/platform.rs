@@ -4,33 +4,14 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
 use super::clients;
-use super::entry::{Needs, Scenario, scenario};
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, READY_TIMEOUT, patch_spec, wait_ready};
 use crate::manifests::{self, CLUSTER};
 use crate::{poll, process};
 
-pub(super) const ASSIGNED_USER: Scenario = scenario(
-    "assigned_user",
-    false,
-    60,
-    Needs::Operator,
-    assigned_user,
-    "a policy demands an assigned user: a member keeps its data, and a client, a Job and the operator's pod are admitted",
-);
-
-pub(super) const CRASH_LOOP_DRAIN: Scenario = scenario(
-    "crash_loop_drain",
-    false,
-    90,
-    Needs::Operator,
-    crash_loop_drain,
-    "the application fails in every pod: any one pod can be evicted, never a second, and a corrected template rolls out",
-);
-
 const USER: u32 = 1_000_680_000;
 
-fn assigned_user(context: &Context<'_>) -> Result<()> {
+pub(super) fn assigned_user(context: &Context<'_>) -> Result<()> {
     context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
     wait_ready(context)?;
     clients::put(context, &format!("{CLUSTER}-0"))?;
@@ -81,7 +62,7 @@ fn run_under_policy(context: &Context<'_>) -> Result<()> {
         .map(drop)
 }
 
-fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
+pub(super) fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     let working = manifests::cluster(CLUSTER, context.installation.image());
     let mut failing = working.clone();

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::clients;
-use super::entry::{Needs, Scenario, scenario};
 use super::manual::ensure_shows;
 use crate::context::Context;
 use crate::fixture::{self, ELECTION_TIMEOUT, PARTITION_GROUPS, READY_TIMEOUT};
@@ -19,39 +18,12 @@ use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
 
-pub(super) const KUBECTL_PLUGIN: Scenario = scenario(
-    "kubectl_plugin",
-    false,
-    120,
-    Needs::Operator,
-    kubectl_plugin,
-    "`kubectl coterie` on a Cluster with an API token: healthy, with few permissions, hibernated, and without a quorum",
-);
-
-pub(super) const KUBECTL_PLUGIN_DEAD_NODES: Scenario = scenario(
-    "kubectl_plugin_dead_nodes",
-    false,
-    90,
-    Needs::Nodes,
-    kubectl_plugin_dead_nodes,
-    "two of three nodes lose power: `kubectl coterie status` and `check` say that quorum is lost, until they return",
-);
-
-pub(super) const KUBECTL_PLUGIN_FOR_TEAMS: Scenario = scenario(
-    "kubectl_plugin_for_teams",
-    false,
-    40,
-    Needs::Operator,
-    kubectl_plugin_for_teams,
-    "with rights only on the pods of its own namespace, a team runs `kubectl coterie status` and `leader`",
-);
-
 /// A part of every credential in this scenario.
 const SECRET: &str = "sesame";
 /// What the commands say once two members are gone.
 const LOST: &str = "quorum is lost in system/1, data/1; unreachable: orders-1, orders-2";
 
-fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
+pub(super) fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
     let user = User::new(context)?;
     user.shows(1, "kubectl coterie status", &["has no Cluster"])?;
     create_cluster(context)?;
@@ -61,7 +33,7 @@ fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
     without_quorum(&user)
 }
 
-fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
+pub(super) fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     let user = User::new(context)?;
     create_cluster(context)?;
     let pods = context.kube.pods("")?;
@@ -87,7 +59,7 @@ fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     user.page_shows(0, "Write a support archive", &["/members/orders-0/previous.log"])
 }
 
-fn kubectl_plugin_for_teams(context: &Context<'_>) -> Result<()> {
+pub(super) fn kubectl_plugin_for_teams(context: &Context<'_>) -> Result<()> {
     let team = Context::new(context.installation, "plugin_team", None)?;
     ask_as_team(context, &team).and(team.clean_up())
 }

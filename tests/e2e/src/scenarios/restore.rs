@@ -9,7 +9,6 @@ use tokio::runtime::Runtime;
 use tonic::transport::Endpoint;
 
 use super::clients;
-use super::entry::{Needs, Scenario, scenario};
 use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{self, BACKUPS, CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
@@ -19,29 +18,11 @@ use crate::page::Page;
 use crate::poll;
 use crate::tunnel::Tunnel;
 
-pub(super) const RESTORED_ELSEWHERE: Scenario = scenario(
-    "restored_elsewhere",
-    false,
-    180,
-    Needs::Nodes,
-    restored_elsewhere,
-    "a backup to S3 under load outlives all volumes; another namespace refuses it damaged, and restores it whole",
-);
-
-pub(super) const RESTORE_REPEATED: Scenario = scenario(
-    "restore_repeated",
-    false,
-    80,
-    Needs::Operator,
-    restore_repeated,
-    "a manifest is applied again after its volumes are lost: each restore continues higher, and a trial leaves no record",
-);
-
 /// A Raft group on a dedicated pod.
 const DEDICATED: &str = "ledger";
 const ENTRY: &str = "/v1/maps/kept/entries/key?partition-group=ledger";
 
-fn restore_repeated(context: &Context<'_>) -> Result<()> {
+pub(super) fn restore_repeated(context: &Context<'_>) -> Result<()> {
     clients::create_cluster(context)?;
     clients::back_up(context, CLUSTER)?;
 
@@ -65,7 +46,7 @@ fn restore_repeated(context: &Context<'_>) -> Result<()> {
     Ok(())
 }
 
-fn restored_elsewhere(context: &Context<'_>) -> Result<()> {
+pub(super) fn restored_elsewhere(context: &Context<'_>) -> Result<()> {
     let server = Context::new(context.installation, "object_storage", None)?;
     let former = Context::new(context.installation, "backed_up", None)?;
     let result = ObjectStorage::start(&server).and_then(|storage| back_up_and_restore(&former, context, &storage));

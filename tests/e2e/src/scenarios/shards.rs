@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use super::entry::{Needs, Scenario, scenario};
 use super::languages::{IMAGE, load_image};
 use crate::api::{Api, number};
 use crate::context::Context;
@@ -16,15 +15,6 @@ use crate::http::Event;
 use crate::kube::Pod;
 use crate::manifests::{self, CLUSTER, CONTAINER, PARTITION_GROUP};
 use crate::poll::{self, seconds};
-
-pub(super) const SHARDS_ROLLOUT: Scenario = scenario(
-    "shards_rollout",
-    false,
-    120,
-    Needs::Nodes,
-    shards_rollout,
-    "ten pods with 1,000 shards write fenced checkpoints through a rollout, a kill and a pause: few moves, no stale write",
-);
 
 /// The name of the Deployment, its group and its map.
 const NAME: &str = "devices";
@@ -38,7 +28,7 @@ type Grant = (u64, u64);
 /// The revision of each grant's last accepted write, by its stage.
 type Checkpoints = BTreeMap<Grant, BTreeMap<String, u64>>;
 
-fn shards_rollout(context: &Context<'_>) -> Result<()> {
+pub(super) fn shards_rollout(context: &Context<'_>) -> Result<()> {
     load_image(context)?;
     let mut cluster = manifests::sidecars_alone(CLUSTER);
     // All nodes share this machine's cores. With the defaults, starting pods starve the others until sessions expire.

@@ -3,7 +3,6 @@
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::entry::{Needs, Scenario, scenario};
 use super::{clients, examples};
 use crate::api::Api;
 use crate::context::{Context, LABEL};
@@ -15,24 +14,6 @@ use crate::page::Page;
 use crate::poll;
 
 pub(super) mod life;
-
-pub(super) const TENANTS: Scenario = scenario(
-    "tenants",
-    false,
-    120,
-    Needs::Operator,
-    tenants,
-    "two namespaces use the same names; each call on the other's is refused and logged, and a full one stops only itself",
-);
-
-pub(super) const TENANTS_ADDED_LATER: Scenario = scenario(
-    "tenants_added_later",
-    false,
-    150,
-    Needs::Operator,
-    tenants_added_later,
-    "a running namespace moves to its own names, and an older backup opens no group",
-);
 
 const ENTRY: &str = "/v1/maps/orders/entries/17";
 const TASKS: &str = "/v1/groups/workers/queues/mail/tasks";
@@ -132,7 +113,7 @@ fn patch_group(context: &Context<'_>, group: &str, spec: Value) -> Result<()> {
     context.kube.patch(PARTITION_GROUPS, group, &json!({"spec": spec}))
 }
 
-fn tenants(context: &Context<'_>) -> Result<()> {
+pub(super) fn tenants(context: &Context<'_>) -> Result<()> {
     with_namespaces(context, share_a_cluster)
 }
 
@@ -313,7 +294,7 @@ fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
     Ok(())
 }
 
-fn tenants_added_later(context: &Context<'_>) -> Result<()> {
+pub(super) fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     const PREVIOUS_RELEASE: u32 = 13;
     let kube = &context.kube;
     let pod = |name: &str| manifests::client_pod(name, context.installation.image());

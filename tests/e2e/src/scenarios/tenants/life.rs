@@ -13,21 +13,15 @@ use crate::fixture::{BACKUPS, CLUSTERS, PARTITION_GROUPS, READY_TIMEOUT};
 use crate::kube::Kubectl;
 use crate::manifests::{self, GROUP};
 use crate::page::Page;
-use crate::scenarios::entry::{Needs, Scenario, scenario};
 use crate::{poll, process};
-
-pub(in crate::scenarios) const TENANT_LIFE: Scenario = scenario(
-    "tenant_life",
-    false,
-    150,
-    Needs::Operator,
-    |context| with_namespaces(context, beside_a_neighbour),
-    "a tenant is added, moved, filled, restored, removed and added again; its neighbour loses no claim and no write",
-);
 
 /// The neighbour's entry, which a removed tenant tries to overwrite.
 const SETTING: &str = "/v1/maps/settings/entries/database";
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(in crate::scenarios) fn tenant_life(context: &Context<'_>) -> Result<()> {
+    with_namespaces(context, beside_a_neighbour)
+}
 
 fn beside_a_neighbour(context: &Context<'_>, production: &Kubectl, staging: &Kubectl) -> Result<()> {
     let mut cluster = manifests::single_member("shared");
