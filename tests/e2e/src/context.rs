@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::json;
 
 use crate::environment::Environment;
@@ -40,11 +40,7 @@ impl<'a> Context<'a> {
         let kube = environment.kubectl().namespaced(&namespace);
         kube.run(&["delete", "namespace", &namespace, "--ignore-not-found", "--timeout=60s"])
             .context("remove an earlier namespace")?;
-        let labels = json!({LABEL: scenario, "pod-security.kubernetes.io/enforce": "restricted"});
-        kube.apply(
-            &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": labels}})
-                .to_string(),
-        )?;
+        kube.create_namespace(json!({LABEL: scenario, "pod-security.kubernetes.io/enforce": "restricted"}))?;
         environment.ensure_volumes().context("create volumes")?;
         Ok(Self {
             environment,
@@ -97,11 +93,7 @@ impl<'a> Context<'a> {
         // One request, because kubectl would delete thousands of pods one by one.
         let clients = format!("/api/v1/namespaces/{}/pods?labelSelector=coterie.dev/inject", self.kube.namespace());
         poll::until("the client pods to be deleted", seconds(300), || self.kube.run(&["delete", "--raw", &clients]))?;
-        poll::until("every pod to be gone", seconds(60), || {
-            let pods = self.kube.pods("")?;
-            ensure!(pods.is_empty(), "there are still {pods:?}");
-            Ok(())
-        })?;
+        self.kube.wait_pod_count("", 0, seconds(60))?;
         delete("persistentvolumeclaims").map(drop)
     }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::{Api, GroupView};
 use crate::context::Context;
-use crate::kube::{ExpectedCondition, Kubectl, Pod};
+use crate::kube::{Kubectl, Pod};
 use crate::manifests::{self, CLUSTER, CONTAINER, GROUP, PARTITION_GROUP};
 use crate::poll::{self, seconds};
 
@@ -47,8 +47,8 @@ impl<'a> Fixture<'a> {
     /// Like [`Fixture::apply`], with this PartitionGroup.
     pub(crate) fn with(context: &'a Context<'a>, group: &Value) -> Result<Self> {
         let cluster = manifests::cluster(CLUSTER, context.installation.image());
-        context.kube.apply(&cluster.to_string()).context("apply the Cluster")?;
-        context.kube.apply(&group.to_string()).context("apply the PartitionGroup")?;
+        context.kube.apply(&cluster).context("apply the Cluster")?;
+        context.kube.apply(group).context("apply the PartitionGroup")?;
         Self::applied(context)
     }
 
@@ -63,8 +63,8 @@ impl<'a> Fixture<'a> {
     /// Waits until the Cluster and the PartitionGroup are `Ready`.
     pub(crate) fn wait_ready(&self) -> Result<()> {
         let started = Instant::now();
-        self.context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
-        self.context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "True", READY_TIMEOUT)?;
+        self.context.kube.wait_ready(CLUSTERS, CLUSTER)?;
+        self.context.kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
         self.context.step(&format!("Cluster and PartitionGroup are ready ({:.1} s)", started.elapsed().as_secs_f64()));
         Ok(())
     }
@@ -148,14 +148,29 @@ pub(crate) fn wait_ready(context: &Context<'_>) -> Result<()> {
 
 /// Waits until a condition of the Cluster, and an event, report a problem with this reason. Returns the message.
 pub(crate) fn wait_reason(context: &Context<'_>, condition: &str, reason: &str) -> Result<String> {
+    wait_problem(context, (CLUSTER_KIND, CLUSTER), condition, reason, READY_TIMEOUT)
+}
+
+/// Like [`wait_reason`], for any object and timeout.
+pub(crate) fn wait_problem(
+    context: &Context<'_>,
+    object: ((&str, &str), &str),
+    condition: &str,
+    reason: &str,
+    timeout: Duration,
+) -> Result<String> {
+    let ((plural, singular), name) = object;
     let status = if ["Ready", "Available"].contains(&condition) { "False" } else { "True" };
-    let message = context.kube.wait_reported(
-        CLUSTER_KIND,
-        CLUSTER,
-        ExpectedCondition { condition, status, reason },
-        READY_TIMEOUT,
-    )?;
-    context.step(&format!("{condition}={status} {reason}: {message}"));
+    let problem = format!("{singular} {name}: {condition}={status} {reason}");
+
+    let message = poll::until(&problem, timeout, || {
+        let found = context.kube.wait_condition((plural, name), condition, status, Duration::ZERO)?;
+        ensure!(found["reason"] == reason, "the condition is {found}");
+        Ok(found["message"].as_str().unwrap_or_default().to_owned())
+    })?;
+    context.kube.wait_event((singular, name), reason, timeout)?;
+
+    context.step(&format!("{problem}: {message}"));
     Ok(message)
 }
 

@@ -34,9 +34,7 @@ impl<'a> Installation<'a> {
         if let Some(image) = std::env::var("COTERIE_E2E_IMAGE").ok().filter(|image| !image.is_empty()) {
             return Ok(Self { environment, image });
         }
-        let script = repository()?.join("tests/e2e/image.sh");
-        let archive = process::run(Command::new(&script).arg(IMAGE), None).context("build the image")?;
-        environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
+        build_and_load(environment, Command::new(repository()?.join("tests/e2e/image.sh")).arg(IMAGE))?;
         Ok(Self { environment, image: IMAGE.to_owned() })
     }
 
@@ -70,10 +68,13 @@ impl<'a> Installation<'a> {
         let root = repository()?;
         let mut script = Command::new(root.join("tests/e2e/image.sh"));
         let script = script.arg(&image).env("COTERIE_E2E_DIR", root.join(format!("target/e2e-{name}")));
-        let script = script.envs(settings.iter().copied());
-        let archive = process::run(script, None).context("build the image")?;
-        self.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
+        build_and_load(self.environment, script.envs(settings.iter().copied()))?;
         Ok(image)
+    }
+
+    /// Builds an application's image with this script of tests/e2e, and loads it.
+    pub(crate) fn load_image(&self, script: &str) -> Result<()> {
+        build_and_load(self.environment, &mut Command::new(repository()?.join("tests/e2e").join(script)))
     }
 
     /// Returns the operator's namespace.
@@ -101,9 +102,7 @@ impl<'a> Installation<'a> {
         let (repository, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
         // The operator must run under the strictest level too.
         let labels = json!({LABEL: OPERATOR, "pod-security.kubernetes.io/enforce": "restricted"});
-        let namespace =
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}});
-        self.kubectl().apply(&namespace.to_string())?;
+        self.kubectl().create_namespace(labels)?;
         let mut helm = self.environment.helm();
         helm.args(["upgrade", "--install", RELEASE]).arg(chart).args(["--namespace", NAMESPACE]);
         helm.args(["--set", &format!("image.repository={repository},image.tag={tag},image.pullPolicy=IfNotPresent")]);
@@ -149,4 +148,10 @@ impl<'a> Installation<'a> {
         process::run(self.environment.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"]), None)
             .map(drop)
     }
+}
+
+/// Runs a script that prints the path of an image's archive, and loads that onto the nodes.
+fn build_and_load(environment: &Environment, script: &mut Command) -> Result<()> {
+    let archive = process::run(script, None).context("build the image")?;
+    environment.load(Path::new(archive.trim())).context("load the image onto the nodes")
 }

@@ -1,12 +1,14 @@
 //! A wrapper of kubectl with JSON input and output.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::fixture::READY_TIMEOUT;
 use crate::poll;
 use crate::process;
 
@@ -68,8 +70,28 @@ impl Kubectl {
     }
 
     /// Applies YAML or JSON manifests with server-side apply.
-    pub(crate) fn apply(&self, manifests: &str) -> Result<String> {
-        process::run(&mut self.command(&["apply", "--server-side", "--field-manager=e2e", "-f", "-"]), Some(manifests))
+    pub(crate) fn apply(&self, manifests: &impl Display) -> Result<String> {
+        let mut apply = self.command(&["apply", "--server-side", "--field-manager=e2e", "-f", "-"]);
+        process::run(&mut apply, Some(&manifests.to_string()))
+    }
+
+    /// Creates the namespace with these labels, unless it exists.
+    pub(crate) fn create_namespace(&self, labels: Value) -> Result<()> {
+        let metadata = json!({"name": self.namespace, "labels": labels});
+        self.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})).map(drop)
+    }
+
+    /// Sets the namespace's Pod Security level.
+    pub(crate) fn enforce_pod_security(&self, level: &str) -> Result<()> {
+        let label = format!("pod-security.kubernetes.io/enforce={level}");
+        self.run(&["label", "namespace", &self.namespace, "--overwrite", &label]).map(drop)
+    }
+
+    /// Evicts a pod, as a drain does.
+    pub(crate) fn evict(&self, pod: &str) -> Result<()> {
+        let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", self.namespace);
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
+        process::run(&mut self.command(&["create", "--raw", &path, "-f", "-"]), Some(&eviction.to_string())).map(drop)
     }
 
     /// Applies a merge patch to one object.
@@ -117,27 +139,35 @@ impl Kubectl {
         })
     }
 
-    /// Waits for the expected condition and for an event with its reason. Returns the condition's message.
-    pub(crate) fn wait_reported(
+    /// Waits until the object is `Ready`.
+    pub(crate) fn wait_ready(&self, kind: &str, name: &str) -> Result<()> {
+        self.wait_condition((kind, name), "Ready", "True", READY_TIMEOUT).map(drop)
+    }
+
+    /// Waits until the field at a JSON pointer has this value, and returns the object.
+    pub(crate) fn wait_field(
         &self,
-        kind: (&str, &str),
-        name: &str,
-        expected: ExpectedCondition<'_>,
+        object: (&str, &str),
+        pointer: &str,
+        wanted: Value,
         timeout: Duration,
-    ) -> Result<String> {
-        let (plural, singular) = kind;
-        let ExpectedCondition { condition, status, reason } = expected;
-        let message = poll::until(
-            &format!("{plural} {name}: condition {condition}={status} because of {reason}"),
-            timeout,
-            || {
-                let found = self.wait_condition((plural, name), condition, status, Duration::ZERO)?;
-                ensure!(found["reason"] == reason, "the condition is {found}");
-                Ok(found["message"].as_str().unwrap_or_default().to_owned())
-            },
-        )?;
-        self.wait_event((singular, name), reason, timeout)?;
-        Ok(message)
+    ) -> Result<Value> {
+        let (kind, name) = object;
+        poll::until(&format!("{kind} {name}: {pointer} to be {wanted}"), timeout, || {
+            let seen = self.get(kind, name)?;
+            let found = seen.pointer(pointer);
+            ensure!(found == Some(&wanted), "it is {found:?}, and the status is {}", seen["status"]);
+            Ok(seen)
+        })
+    }
+
+    /// Waits until so many pods match a selector.
+    pub(crate) fn wait_pod_count(&self, labels: &str, count: usize, timeout: Duration) -> Result<()> {
+        poll::until(&format!("{count} pods to match `{labels}`"), timeout, || {
+            let pods = self.pods(labels)?;
+            ensure!(pods.len() == count, "there are {pods:?}");
+            Ok(())
+        })
     }
 
     /// Waits for an event with this reason about the object, and returns its message.
@@ -169,16 +199,6 @@ impl Kubectl {
             }
         })
     }
-}
-
-/// A condition that a scenario expects, together with an event of the same reason.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ExpectedCondition<'a> {
-    /// The condition's type.
-    pub(crate) condition: &'a str,
-    pub(crate) status: &'a str,
-    /// The reason of both the condition and the event.
-    pub(crate) reason: &'a str,
 }
 
 /// Returns the object's condition of this type.

@@ -35,13 +35,7 @@ impl ObjectStorage {
             weed.context("weed is missing: install SeaweedFS, for example the package seaweedfs of conda-forge")?;
         let weed = context.environment.share_program(&weed)?;
         let kube = &context.kube;
-        kube.run(&[
-            "label",
-            "namespace",
-            kube.namespace(),
-            "--overwrite",
-            "pod-security.kubernetes.io/enforce=privileged",
-        ])?;
+        kube.enforce_pod_security("privileged")?;
         let keys = json!([{"accessKey": "test", "secretKey": "test-secret"}]);
         let users =
             json!({"identities": [{"name": "test", "actions": ["Read", "Write", "List"], "credentials": keys}]});
@@ -49,13 +43,9 @@ impl ObjectStorage {
         let (key, authority) = (KeyPair::generate()?, create_authority()?);
         let certificate = CertificateParams::new([host.clone()])?.signed_by(&key, &authority)?;
         let files = json!({"s3.json": users.to_string(), "tls.pem": certificate.pem(), "tls.key": key.serialize_pem()});
-        kube.apply(
-            &json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "s3"}, "data": files}).to_string(),
-        )?;
+        kube.apply(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "s3"}, "data": files}))?;
         let spec = json!({"clusterIP": "None", "selector": {"app": "s3"}});
-        kube.apply(
-            &json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s3"}, "spec": spec}).to_string(),
-        )?;
+        kube.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s3"}, "spec": spec}))?;
 
         let command = format!(
             "/weed server -dir /tmp -ip 127.0.0.1 -ip.bind 0.0.0.0 -master.peers none -master.volumeSizeLimitMB 128 \
@@ -77,10 +67,7 @@ impl ObjectStorage {
         });
         let template = json!({"metadata": {"labels": {"app": "s3"}}, "spec": spec});
         let spec = json!({"selector": {"matchLabels": {"app": "s3"}}, "template": template});
-        kube.apply(
-            &json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "s3"}, "spec": spec})
-                .to_string(),
-        )?;
+        kube.apply(&json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "s3"}, "spec": spec}))?;
         let pod = poll::until("the S3 server", READY_TIMEOUT, || {
             kube.pods("app=s3")?.pop().filter(|pod| pod.ready).context("its pod is not ready")
         })?;
@@ -98,7 +85,7 @@ impl ObjectStorage {
         });
         let secret =
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": SECRET}, "stringData": variables});
-        context.kube.apply(&secret.to_string()).map(drop)
+        context.kube.apply(&secret).map(drop)
     }
 
     fn curl(&self, key: &str) -> Command {

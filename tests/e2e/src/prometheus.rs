@@ -11,6 +11,7 @@ use std::process::{Child, Command};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
+use crate::api::items;
 use crate::context::Context;
 use crate::environment::repository;
 use crate::http::Client;
@@ -137,11 +138,6 @@ fn scrape_config(monitor: &Value, kubeconfig: &Path) -> Result<Value> {
         "kubernetes_sd_configs": [{"role": "pod", "kubeconfig_file": kubeconfig, "namespaces": {"names": namespaces}}],
         "relabel_configs": steps,
     }))
-}
-
-/// Iterates over a JSON array, which may be absent.
-pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Returns a JSON string, or an empty one.

@@ -19,7 +19,6 @@ const LOOKUP_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A local port that forwards to an address inside a pod. It follows the pod's name when the pod is replaced.
 pub(crate) struct Tunnel {
-    pod: String,
     port: u16,
 }
 
@@ -47,12 +46,7 @@ impl Tunnel {
                 std::thread::spawn(move || destination.forward(&stream));
             }
         });
-        Ok(Self { pod: pod.to_owned(), port })
-    }
-
-    /// Returns the pod's name.
-    pub(crate) fn pod(&self) -> &str {
-        &self.pod
+        Ok(Self { port })
     }
 
     /// Returns the local port.

@@ -69,17 +69,12 @@ fn form_without_definitions(context: &Context<'_>) -> Result<()> {
 
 /// Creates a schedule whose first backup fails, and waits until it reports the command's message.
 pub(super) fn schedule_failing(context: &Context<'_>) -> Result<()> {
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let claim =
-        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "broken"}, "spec": spec});
-    let schedule = json!({
-        "apiVersion": "coterie.dev/v1alpha1", "kind": "ScheduledBackup", "metadata": {"name": "broken"},
-        "spec": {
-            "clusterRef": {"name": CLUSTER}, "schedule": "@yearly", "immediate": true,
-            "storage": {"claimName": "broken", "passphraseSecret": "missing"},
-        },
+    let spec = json!({
+        "clusterRef": {"name": CLUSTER}, "schedule": "@yearly", "immediate": true,
+        "storage": {"claimName": "broken", "passphraseSecret": "missing"},
     });
-    context.kube.apply(&claim.to_string()).and(context.kube.apply(&schedule.to_string()))?;
+    context.kube.apply(&manifests::claim("broken"))?;
+    context.kube.apply(&manifests::object(manifests::API_VERSION, "ScheduledBackup", "broken", spec))?;
     let message = context.kube.wait_event(("ScheduledBackup", "broken"), "BackupFailed", READY_TIMEOUT)?;
     ensure!(message.contains("/secrets/missing/passphrase"), "the event does not name the Secret: {message}");
     Ok(())
@@ -87,26 +82,14 @@ pub(super) fn schedule_failing(context: &Context<'_>) -> Result<()> {
 
 /// Evicts the pod of a backup while it waits for its claim.
 fn check_evicted_job(context: &Context<'_>) -> Result<()> {
-    let backup = json!({
-        "apiVersion": "coterie.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "evicted"},
-        "spec": {"clusterRef": {"name": CLUSTER}, "storage": {"claimName": "late"}},
-    });
-    context.kube.apply(&backup.to_string())?;
+    context.kube.apply(&manifests::backup("evicted", CLUSTER, "late"))?;
     let pod = poll::until("the Job's pod", READY_TIMEOUT, || {
         let mut pods = context.kube.pods("coterie.dev/role=backup")?.into_iter();
         pods.find(|pod| pod.name.starts_with("evicted-")).context("there is none")
     })?;
-    let (name, namespace) = (&pod.name, context.kube.namespace());
-    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
-    shell(
-        context,
-        &format!("echo '{eviction}' | kubectl create --raw /api/v1/namespaces/{namespace}/pods/{name}/eviction -f -"),
-    )?;
+    context.kube.evict(&pod.name)?;
 
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let claim =
-        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "late"}, "spec": spec});
-    context.kube.apply(&claim.to_string())?;
+    context.kube.apply(&manifests::claim("late"))?;
     context.kube.wait_condition((BACKUPS, "evicted"), "Complete", "True", READY_TIMEOUT)?;
     context.step("a backup completed although its first pod was evicted");
     context.kube.run(&["delete", BACKUPS, "evicted"]).map(drop)
@@ -137,15 +120,7 @@ fn check_retention(context: &Context<'_>) -> Result<()> {
         ensure!((backups, left) == (2, 0), "there are {backups} Backups and {left} objects of Jobs");
         Ok(())
     })?;
-    let mut spec = manifests::cluster("inspect", context.installation.image())["spec"]["template"]["spec"].take();
-    spec["restartPolicy"] = json!("Never");
-    spec["volumes"] = json!([{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}]);
-    spec["containers"][0]["volumeMounts"] = json!([{"name": "backups", "mountPath": "/backups"}]);
-    spec["containers"][0]["command"] = json!(["/coterie", "inspect", "/backups/orders"]);
-    kube.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "inspect"}, "spec": spec}).to_string())?;
-    let ended = kube.run(&["wait", "pod/inspect", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=2m"]);
-    let listing = ended.and_then(|_| kube.run(&["logs", "inspect"]));
-    let listing = kube.run(&["delete", "pod/inspect"]).and(listing)?;
+    let listing = run_on_backups(context, &["/coterie", "inspect", "/backups/orders"])?;
     context.step(&format!("after retention:\n{}{listing}", kube.run(&["get", BACKUPS])?));
     let stored: BTreeSet<_> = listing
         .split_whitespace()
@@ -154,6 +129,23 @@ fn check_retention(context: &Context<'_>) -> Result<()> {
         .collect();
     ensure!(stored == files(context)?, "the files differ from the Backups");
     Ok(())
+}
+
+/// Runs a command in a pod that has the claim `backups` at /backups, and returns its output.
+pub(super) fn run_on_backups(context: &Context<'_>, command: &[&str]) -> Result<String> {
+    let kube = &context.kube;
+    let mut pod = manifests::application_pod("reader", context.installation.image());
+    let spec = &mut pod["spec"];
+    spec["restartPolicy"] = json!("Never");
+    spec["volumes"] = json!([{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "backups", "mountPath": "/backups"}]);
+    spec["containers"][0]["command"] = json!(command);
+    kube.apply(&pod)?;
+
+    let ended = kube.run(&["wait", "pod/reader", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=2m"]);
+    let log = kube.run(&["logs", "reader"]);
+    kube.run(&["delete", "pod/reader"]).and(ended).with_context(|| format!("the log is {log:?}"))?;
+    log
 }
 
 /// A restored Cluster that is created again over its volumes keeps what was written since.

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
 
+use super::manual::ensure_shows;
 use crate::api::{Api, ReadStats, Readers};
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, patch_spec};
-use crate::kube::{ExpectedCondition, Kubectl};
+use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, patch_spec, wait_problem};
+use crate::kube::Kubectl;
 use crate::manifests::{CLUSTER, CONTAINER, GROUP, PARTITION_GROUP, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -40,26 +41,23 @@ pub(super) fn foreign_objects_untouched(context: &Context<'_>) -> Result<()> {
         object["apiVersion"] = json!(version);
         object["kind"] = json!(kind);
         object["metadata"] = json!({"name": name});
-        context.kube.apply(&object.to_string())?;
+        context.kube.apply(&object)?;
     }
     let before = foreign
         .iter()
         .map(|(_, kind, name, _)| client_fields(&context.kube, kind, name))
         .collect::<Result<Vec<_>>>()?;
-    context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
+    context.kube.apply(&sidecars_alone(CLUSTER))?;
     for ((_, kind, name, _), before) in foreign.iter().zip(before) {
-        let expected = ExpectedCondition { condition: "Ready", status: "False", reason: "NameTaken" };
-        let message = poll::until(&format!("the condition to name {kind} {name}"), seconds(30), || {
-            let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(30))?;
-            ensure!(message.contains(&format!("{kind} {name} exists")) && message.contains("delete it"), "{message}");
-            Ok(message)
+        poll::until(&format!("the condition to name {kind} {name}"), seconds(30), || {
+            let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "NameTaken", seconds(30))?;
+            ensure_shows(&message, &[&format!("{kind} {name} exists"), "delete it"])
         })?;
-        context.step(&format!("the condition says: {message}"));
         let after = client_fields(&context.kube, kind, name)?;
         ensure!(after == before, "{kind} {name} was changed from {before} to {after}");
         context.kube.run(&["delete", kind, name, "--timeout=30s"])?;
     }
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT).map(drop)
+    context.kube.wait_ready(CLUSTERS, CLUSTER)
 }
 
 /// Returns the fields of an object that a client writes, without those that Kubernetes maintains.
@@ -109,7 +107,7 @@ fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>) -> Result<()> {
         .ok_or_else(|| anyhow!("no env"))?
         .push(json!({"name": "CHANGED", "value": "1"}));
     let template = json!({"spec": {"containers": containers}});
-    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"template": template}}))?;
+    patch_spec(context, json!({"template": template}))?;
 
     let mut order: Vec<String> = Vec::new();
     poll::until("every pod to be replaced and ready", ROLLOUT_TIMEOUT, || {
@@ -148,13 +146,13 @@ fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>) -> Result<()> {
         let container = containers.iter().find(|c| c["name"] == CONTAINER).cloned().unwrap_or_default();
         ensure!(container["env"].to_string().contains("CHANGED"), "{} has the old template: {container}", pod.name);
     }
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT).map(drop)
+    context.kube.wait_ready(CLUSTERS, CLUSTER)
 }
 
 /// Checks that a missing image stops at one pod, and that correcting it replaces only that pod.
 fn correct_wrong_image(context: &Context<'_>, fixture: &Fixture<'_>) -> Result<()> {
     let before = fixture.pods()?;
-    let image = |image: Value| context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"sidecar": {"image": image}}}));
+    let image = |image: Value| patch_spec(context, json!({"sidecar": {"image": image}}));
     image(json!("localhost/coterie:no-such-tag"))?;
     let message = poll::until("the condition to name the image", seconds(60), || {
         let degraded = context.kube.wait_condition((CLUSTERS, CLUSTER), "Degraded", "True", seconds(30))?;
@@ -179,14 +177,14 @@ fn correct_wrong_image(context: &Context<'_>, fixture: &Fixture<'_>) -> Result<(
 pub(super) fn changes_followed(context: &Context<'_>) -> Result<()> {
     let mut cluster = sidecars_alone(CLUSTER);
     cluster["spec"]["security"] = json!({"certificateMinutes": 2});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&cluster)?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     let pods = || context.kube.pods(&format!("coterie.dev/cluster={CLUSTER},coterie.dev/role=member"));
     let before = pods()?;
     network_policy(context)?;
     paused(context)?;
     volumes(context)?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     let after = pods()?;
     ensure!(after == before, "pods were replaced: {before:?} became {after:?}");
     Ok(())
@@ -239,9 +237,7 @@ fn volumes(context: &Context<'_>) -> Result<()> {
     allow(json!(false))?;
     let grown = (|| {
         Page::read("docs/operations/scaling.md")?.run(context, "Resize the volumes")?;
-        let expected = ExpectedCondition { condition: "Ready", status: "False", reason: "VolumeResizeRefused" };
-        let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(30))?;
-        context.step(&format!("the condition says: {message}"));
+        wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "VolumeResizeRefused", seconds(30))?;
         allow(json!(true))?;
         poll::until("claims and StatefulSet to request 2Gi", seconds(60), || {
             let requested = |claim: &Value| claim["spec"]["resources"]["requests"]["storage"].clone();

@@ -15,7 +15,7 @@ use crate::poll::{self, seconds};
 use crate::process;
 
 pub(super) fn create_cluster(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
+    context.kube.apply(&manifests::single_member(CLUSTER))?;
     wait_ready(context)
 }
 
@@ -32,9 +32,9 @@ pub(super) fn tenant_pod(context: &Context<'_>, name: &str) -> Value {
 
 /// Creates a pod, and waits until it is ready.
 pub(super) fn start(context: &Context<'_>, pod: &Value) -> Result<()> {
-    context.kube.apply(&pod.to_string())?;
+    context.kube.apply(pod)?;
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    context.kube.wait_condition(("pod", name), "Ready", "True", READY_TIMEOUT).map(drop)
+    context.kube.wait_ready("pod", name)
 }
 
 /// Writes an entry through a pod's sidecar.
@@ -44,15 +44,8 @@ pub(super) fn put(context: &Context<'_>, pod: &str) -> Result<()> {
 
 /// Takes the Backup `saved` to a new claim.
 pub(super) fn back_up(context: &Context<'_>, cluster: &str) -> Result<()> {
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
-    });
-    let backup = json!({
-        "apiVersion": "coterie.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "saved"},
-        "spec": {"clusterRef": {"name": cluster}, "storage": {"claimName": "backups"}},
-    });
-    context.kube.apply(&format!("{claim}\n{backup}"))?;
+    context.kube.apply(&manifests::claim("backups"))?;
+    context.kube.apply(&manifests::backup("saved", cluster, "backups"))?;
     context.kube.wait_condition((BACKUPS, "saved"), "Complete", "True", READY_TIMEOUT).map(drop)
 }
 
@@ -61,9 +54,7 @@ pub(super) fn client_admission(context: &Context<'_>) -> Result<()> {
     create_cluster(context)?;
     Page::read("docs/operations/capacity.md")?.run(context, "Raise the memory limit")?;
     let limits = json!({"limits": [{"type": "Container", "max": {"memory": "512Mi"}}]});
-    kube.apply(
-        &json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "team"}, "spec": limits}).to_string(),
-    )?;
+    kube.apply(&json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "team"}, "spec": limits}))?;
     let window = json!({"schedule": "0 2 * * SAT", "durationMinutes": 60, "timeZone": "Europe/Munich"});
     patch_spec(context, json!({"maintenanceWindows": [window]}))?;
     wait_reason(context, "Ready", "InvalidSpec")?;
@@ -72,7 +63,7 @@ pub(super) fn client_admission(context: &Context<'_>) -> Result<()> {
 
     let mut large = client_pod(context, "large");
     large["metadata"]["annotations"] = json!({"coterie.dev/sidecar-memory-limit": "2Gi"});
-    let refusal = kube.apply(&large.to_string()).err().context("a sidecar beyond the LimitRange is admitted")?;
+    let refusal = kube.apply(&large).err().context("a sidecar beyond the LimitRange is admitted")?;
     ensure!(format!("{refusal:#}").contains("spec.clients.resources"), "{refusal:#}");
 
     kube.run(&["create", "quota", "team", "--hard=limits.cpu=100"])?;
@@ -80,13 +71,13 @@ pub(super) fn client_admission(context: &Context<'_>) -> Result<()> {
     counted["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "1"}});
     let refusal = poll::until("the API server's cache to have the quota", seconds(30), || {
         kube.run(&["delete", "pod", "counted", "--ignore-not-found"])?;
-        kube.apply(&counted.to_string()).err().context("a sidecar that the quota cannot count is admitted")
+        kube.apply(&counted).err().context("a sidecar that the quota cannot count is admitted")
     })?;
     ensure!(format!("{refusal:#}").contains("spec.clients.resources.limits.cpu"), "{refusal:#}");
     kube.run(&["delete", "quota", "team"])?;
 
     patch_spec(context, json!({"security": {"apiTokenSecret": "missing"}}))?;
-    kube.apply(&client_pod(context, "stuck").to_string())?;
+    kube.apply(&client_pod(context, "stuck"))?;
     let message = wait_reason(context, "ClientsNotReady", "ClientSidecarsFail")?;
     ensure!(message.contains("stuck") && message.contains("apiTokenSecret"), "{message}");
     let check = process::output(&mut context.environment.shell(kube.namespace(), "kubectl coterie check"), None)?;
@@ -114,8 +105,8 @@ pub(super) fn clients_after_restore(context: &Context<'_>) -> Result<()> {
         if !keeps_volume {
             kube.run(&["delete", "pvc", "--selector=coterie.dev/cluster"])?;
         }
-        kube.apply(&cluster.to_string())?;
-        kube.wait_condition(("pod", &format!("{CLUSTER}-0")), "Ready", "True", READY_TIMEOUT)?;
+        kube.apply(cluster)?;
+        kube.wait_ready("pod", &format!("{CLUSTER}-0"))?;
 
         // The next regular renewal is minutes away.
         let ready = Instant::now();
@@ -149,11 +140,8 @@ pub(super) fn forced_release(context: &Context<'_>) -> Result<()> {
     })?;
     member.request("POST", "/v1/locks/migrate/release", Some(&json!({"token": token})))?.ok()?;
 
-    poll::until("the former holder's command to be stopped", seconds(60), || {
-        let status = context.kube.get("pod", "holder")?["status"].take();
-        ensure!(status["phase"] == "Failed", "the pod is {}", status["phase"]);
-        Ok(())
-    })
+    // The pod ends when the former holder's command is stopped.
+    context.kube.wait_field(("pod", "holder"), "/status/phase", json!("Failed"), seconds(60)).map(drop)
 }
 
 pub(super) fn operator_memory(context: &Context<'_>) -> Result<()> {
@@ -178,11 +166,7 @@ pub(super) fn operator_memory(context: &Context<'_>) -> Result<()> {
 
     // Another image makes the status count the clients.
     patch_spec(context, json!({"hibernated": true, "sidecar": {"image": "localhost/another"}}))?;
-    poll::until("the status to count every client", READY_TIMEOUT, || {
-        let count = context.kube.get(CLUSTERS, CLUSTER)?["status"]["outdatedClients"]["count"].take();
-        ensure!(count == PODS, "it counts {count}");
-        Ok(())
-    })?;
+    context.kube.wait_field((CLUSTERS, CLUSTER), "/status/outdatedClients/count", json!(PODS), READY_TIMEOUT)?;
     ensure!(restarts()? == before, "the operator was restarted");
     Ok(())
 }
@@ -201,7 +185,7 @@ pub(super) fn changed_client_pods(context: &Context<'_>) -> Result<()> {
     create_cluster(context)?;
     start(context, &client_pod(context, "web"))?;
     kube.run(&["debug", "web", "--copy-to=copy", "--profile=restricted", "--container=app", "--", "/worker"])?;
-    kube.wait_condition(("pod", "copy"), "Ready", "True", READY_TIMEOUT)?;
+    kube.wait_ready("pod", "copy")?;
     put(context, "copy")?;
 
     let (mut meshed, _) = dry_run(kube, &client_pod(context, "meshed"))?;
@@ -241,8 +225,8 @@ fn reinstall_beside(context: &Context<'_>, team: &Kubectl) -> Result<()> {
         team.run(&["patch", WEBHOOKS, "--type=json", "-p", &removal])?;
         team.run(&["wait", WEBHOOKS, "--for=jsonpath={.webhooks[0].clientConfig.caBundle}", "--timeout=8s"])?;
     }
-    poll::until("the webhook to admit the client", seconds(30), || team.apply(&pod.to_string()))?;
-    team.wait_condition(("pod", "web"), "Ready", "True", READY_TIMEOUT)?;
+    poll::until("the webhook to admit the client", seconds(30), || team.apply(&pod))?;
+    team.wait_ready("pod", "web")?;
 
     let expiry = || {
         let metrics = team.run(&[

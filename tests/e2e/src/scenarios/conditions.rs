@@ -3,9 +3,11 @@
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::{Value, json};
 
+use super::manual::ensure_shows;
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT};
-use crate::kube::ExpectedCondition;
+use crate::fixture::{
+    CLUSTER_KIND, CLUSTERS, Fixture, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, wait_problem,
+};
 use crate::manifests::{CLUSTER, PARTITION_GROUP, cluster, partition_group, sidecars_alone};
 use crate::poll::{self, seconds};
 
@@ -22,16 +24,13 @@ pub(super) fn no_default_storage_class(context: &Context<'_>) -> Result<()> {
         })
     };
     set("false")?;
-    let expected = (|| {
-        context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
-        let expected = ExpectedCondition { condition: "Ready", status: "False", reason: "NoDefaultStorageClass" };
-        let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(60))?;
-        ensure!(message.contains("storageClassName"), "the condition does not say what to do: {message}");
-        Ok(message)
-    })();
+    let reported = context
+        .kube
+        .apply(&sidecars_alone(CLUSTER))
+        .and_then(|_| wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "NoDefaultStorageClass", seconds(60)));
     // Restore the default class, also after a failure.
     set("true")?;
-    context.step(&format!("the condition says: {}", expected?));
+    ensure_shows(&reported?, &["storageClassName"])?;
 
     // The scheduler may retry a pod before its cache has the claim's class, and then retries only after five minutes
     // (https://github.com/kubernetes/kubernetes/issues/93552).
@@ -41,18 +40,16 @@ pub(super) fn no_default_storage_class(context: &Context<'_>) -> Result<()> {
 pub(super) fn bad_spec_that_slips_through(context: &Context<'_>) -> Result<()> {
     let restarts = operator_restarts(context)?;
     let valid = cluster(CLUSTER, context.installation.image());
-    let expected = |reason| ExpectedCondition { condition: "Ready", status: "False", reason };
 
     let mut invalid = valid.clone();
     invalid["spec"]["template"]["metadata"]["labels"] = json!(["no", "map"]);
-    context.kube.apply(&invalid.to_string())?;
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected("InvalidSpec"), seconds(30))?;
-    ensure!(message.contains("spec.template.metadata.labels"), "the condition does not name the field: {message}");
-    context.step(&format!("the condition says: {message}"));
+    context.kube.apply(&invalid)?;
+    let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "InvalidSpec", seconds(30))?;
+    ensure_shows(&message, &["spec.template.metadata.labels"])?;
 
     let mut exposed = valid.clone();
     exposed["spec"]["template"]["spec"]["hostNetwork"] = json!(true);
-    context.kube.apply(&exposed.to_string())?;
+    context.kube.apply(&exposed)?;
     poll::until("the condition to name hostNetwork", seconds(30), || {
         let condition = context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "False", seconds(0))?;
         ensure!(
@@ -64,16 +61,15 @@ pub(super) fn bad_spec_that_slips_through(context: &Context<'_>) -> Result<()> {
 
     let mut rejected = valid.clone();
     rejected["spec"]["template"]["spec"]["containers"][0]["imagePullPolicy"] = json!("Sometimes");
-    context.kube.apply(&rejected.to_string())?;
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected("ApplyRefused"), seconds(30))?;
-    ensure!(message.contains("imagePullPolicy"), "the condition does not name the field: {message}");
-    context.step(&format!("the condition says: {message}"));
+    context.kube.apply(&rejected)?;
+    let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "ApplyRefused", seconds(30))?;
+    ensure_shows(&message, &["imagePullPolicy"])?;
 
     let mut large = partition_group(PARTITION_GROUP, CLUSTER);
     large["spec"]["replicas"] = json!(5);
-    context.kube.apply(&large.to_string())?;
-    context.kube.apply(&valid.to_string())?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&large)?;
+    context.kube.apply(&valid)?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     let condition = context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "False", seconds(30))?;
     ensure!(
         condition["message"].to_string().contains("replicas"),
@@ -89,8 +85,8 @@ pub(super) fn bad_spec_that_slips_through(context: &Context<'_>) -> Result<()> {
 /// Checks a PartitionGroup that the operator cannot parse, as after a downgrade. A condition reports it, and it can be
 /// deleted with its Cluster.
 fn unparsable_partition_group(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER))?;
+    context.kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
     let policies = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/deletionPolicy/enum";
     let define = |change: Value| {
         let change = json!([change]).to_string();
@@ -103,10 +99,9 @@ fn unparsable_partition_group(context: &Context<'_>) -> Result<()> {
         poll::until("the later definition", seconds(15), || {
             context.kube.patch(PARTITION_GROUPS, PARTITION_GROUP, &later)
         })?;
-        let expected = ExpectedCondition { condition: "Ready", status: "False", reason: "InvalidSpec" };
-        let message = context.kube.wait_reported(PARTITION_GROUP_KIND, PARTITION_GROUP, expected, seconds(30))?;
-        ensure!(message.contains("Archive"), "the condition does not name the value: {message}");
-        context.step(&format!("the condition says: {message}"));
+        let message =
+            wait_problem(context, (PARTITION_GROUP_KIND, PARTITION_GROUP), "Ready", "InvalidSpec", seconds(30))?;
+        ensure_shows(&message, &["Archive"])?;
         context.kube.run(&["delete", PARTITION_GROUPS, PARTITION_GROUP, "--wait=false"])?;
         context.kube.run(&["delete", CLUSTERS, CLUSTER, "--timeout=60s"])?;
         context.kube.wait_gone(PARTITION_GROUPS, PARTITION_GROUP, seconds(60))
@@ -122,15 +117,14 @@ fn operator_restarts(context: &Context<'_>) -> Result<u64> {
 }
 
 pub(super) fn partition_group_without_cluster(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    let expected = ExpectedCondition { condition: "Ready", status: "False", reason: "ClusterNotFound" };
-    let message = context.kube.wait_reported(PARTITION_GROUP_KIND, PARTITION_GROUP, expected, seconds(30))?;
-    ensure!(message.contains(CLUSTER), "the condition does not name the Cluster: {message}");
-    context.step(&format!("the condition says: {message}"));
+    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER))?;
+    let message =
+        wait_problem(context, (PARTITION_GROUP_KIND, PARTITION_GROUP), "Ready", "ClusterNotFound", seconds(30))?;
+    ensure_shows(&message, &[CLUSTER])?;
     let before = active_operator(context)?;
     context.installation.kubectl().run(&["delete", "pod", &before, "--grace-period=0", "--force"])?;
-    context.kube.apply(&cluster(CLUSTER, context.installation.image()).to_string())?;
-    context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&cluster(CLUSTER, context.installation.image()))?;
+    context.kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
     let after = active_operator(context)?;
     ensure!(after != before, "{before} is gone, and still holds the Lease");
     context.step(&format!("{before} was killed, and {after} reconciled the Cluster"));
@@ -152,11 +146,9 @@ pub(super) fn two_partition_groups_one_name(context: &Context<'_>) -> Result<()>
     let mut second = partition_group("second", CLUSTER);
     second["spec"]["name"] = json!(PARTITION_GROUP);
     second["spec"]["partitions"] = json!(2);
-    context.kube.apply(&second.to_string())?;
-    let expected = ExpectedCondition { condition: "NameConflict", status: "True", reason: "NameConflict" };
-    let message = context.kube.wait_reported(PARTITION_GROUP_KIND, "second", expected, seconds(30))?;
-    ensure!(message.contains(PARTITION_GROUP), "the condition does not name the first: {message}");
-    context.step(&format!("the condition says: {message}"));
+    context.kube.apply(&second)?;
+    let message = wait_problem(context, (PARTITION_GROUP_KIND, "second"), "NameConflict", "NameConflict", seconds(30))?;
+    ensure_shows(&message, &[PARTITION_GROUP])?;
     // Deleting the rejected group must not touch the first group's data.
     context.kube.run(&["delete", PARTITION_GROUPS, "second", "--timeout=30s"]).context("delete the second")?;
     fixture.wait_ready()?;
@@ -166,9 +158,7 @@ pub(super) fn two_partition_groups_one_name(context: &Context<'_>) -> Result<()>
 pub(super) fn scale_down_blocked(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::apply(context)?;
     context.kube.run(&["scale", &format!("coterie/{CLUSTER}"), "--replicas=1"])?;
-    let expected = ExpectedCondition { condition: "ScaleDownBlocked", status: "True", reason: "FewerThanVoters" };
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(30))?;
-    context.step(&format!("the condition says: {message}"));
+    wait_problem(context, (CLUSTER_KIND, CLUSTER), "ScaleDownBlocked", "FewerThanVoters", seconds(30))?;
     let sets = context.kube.list("statefulsets", &format!("coterie.dev/cluster={CLUSTER}"))?;
     ensure!(
         sets.iter().all(|set| set["spec"]["replicas"] == 3),

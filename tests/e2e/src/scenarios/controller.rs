@@ -3,8 +3,6 @@
 mod history;
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -12,17 +10,15 @@ use anyhow::{Context as _, Result, bail, ensure};
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::examples::apply_example;
+use super::examples::start_demo_cluster;
 use crate::api::Api;
 use crate::context::Context;
-use crate::environment::repository;
-use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
+use crate::fixture::container;
 use crate::kube::{Kubectl, Pod};
 use crate::logs::PodLogs;
 use crate::manifests::CONTAINER;
 use crate::page::Page;
 use crate::poll::{self, seconds};
-use crate::process;
 use history::History;
 
 /// The name of the Deployment, and of its group.
@@ -77,13 +73,8 @@ pub(super) fn sharded_controller(context: &Context<'_>) -> Result<()> {
 }
 
 fn deploy(context: &Context<'_>) -> Result<()> {
-    let mut build = Command::new(repository()?.join("tests/e2e/controller.sh"));
-    let archive = process::run(&mut build, None).context("build the image")?;
-    context.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
-    context.step("the image is loaded");
-
-    apply_example(context, "quickstart-cluster.yaml")?;
-    context.kube.wait_condition((CLUSTERS, "demo"), "Ready", "True", READY_TIMEOUT)?;
+    context.installation.load_image("controller.sh")?;
+    start_demo_cluster(context)?;
     let output = Page::read("docs/guides/sharded-controller.md")?.run(context, "Run the example")?;
     ensure!(output.contains("Hello, world"), "the page's commands print {output}");
     context.kube.run(&["delete", GREETINGS, "world"]).map(drop)

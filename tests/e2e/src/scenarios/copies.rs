@@ -16,11 +16,8 @@ const DEDICATED: &str = "ledger";
 
 pub(super) fn copied_volumes(context: &Context<'_>) -> Result<()> {
     let original = Fixture::apply(context)?;
-    let mut dedicated = manifests::partition_group(DEDICATED, CLUSTER);
-    dedicated["spec"]["replicas"] = json!(1);
-    dedicated["spec"]["dedicated"] = json!({"members": 1, "storage": {"size": "256Mi"}});
-    context.kube.apply(&dedicated.to_string())?;
-    context.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&manifests::dedicated_group(DEDICATED, json!({"members": 1, "storage": {"size": "256Mi"}})))?;
+    context.kube.wait_ready(PARTITION_GROUPS, DEDICATED)?;
     put(context, "kept")?;
     let restored = Context::new(context.installation, "copied_volumes_restored", None)?;
     let checked = check_copy(context, &original, &restored)
@@ -81,19 +78,16 @@ fn copy_volume(claim: &Value, restored: &Context<'_>) -> Result<()> {
     spec["claimRef"] = json!({"namespace": restored.kube.namespace(), "name": claim["metadata"]["name"]});
     spec["persistentVolumeReclaimPolicy"] = json!("Retain");
     let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec});
-    restored.kube.apply(&volume.to_string())?;
+    restored.kube.apply(&volume)?;
 
     let mut copy = as_restored(claim);
     copy["spec"]["volumeName"] = json!(name);
-    restored.kube.apply(&copy.to_string())?;
+    restored.kube.apply(&copy)?;
     restored.kube.run(&["wait", "pvc", "--all", "--for=jsonpath={.status.phase}=Bound", "--timeout=60s"]).map(drop)
 }
 
 fn copy_objects(from: &Context<'_>, to: &Context<'_>, kinds: &str, labels: &str) -> Result<()> {
-    from.kube
-        .list(kinds, labels)?
-        .iter()
-        .try_for_each(|object| to.kube.apply(&as_restored(object).to_string()).map(drop))
+    from.kube.list(kinds, labels)?.iter().try_for_each(|object| to.kube.apply(&as_restored(object)).map(drop))
 }
 
 /// Returns an object as Velero restores it: labelled, and without its UID, owners and status.
@@ -115,7 +109,7 @@ fn put(context: &Context<'_>, value: &str) -> Result<()> {
 }
 
 fn expect(context: &Context<'_>, value: &str) -> Result<()> {
-    context.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(PARTITION_GROUPS, DEDICATED)?;
     let api = Api::open(&context.kube, &format!("{CLUSTER}-0"))?;
     for entry in entries() {
         let found = api.request("GET", &entry, None)?.ok()?;

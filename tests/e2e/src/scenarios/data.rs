@@ -5,10 +5,12 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::{Value, json};
 
+use super::manual::ensure_shows;
 use crate::api::{Api, number};
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, RECOVERIES};
-use crate::kube::ExpectedCondition;
+use crate::fixture::{
+    CLUSTERS, Fixture, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, RECOVERIES, wait_problem,
+};
 use crate::manifests::{CLUSTER, GROUP, PARTITION_GROUP, cluster};
 use crate::poll::{self, seconds};
 use crate::scenarios::nodes::wait_restarted;
@@ -17,10 +19,9 @@ pub(super) fn delete_partition_group_with_data(context: &Context<'_>) -> Result<
     let fixture = Fixture::apply(context)?;
     let before = fixture.wait_complete(0)?;
     context.kube.run(&["delete", PARTITION_GROUPS, PARTITION_GROUP, "--wait=false"])?;
-    let expected = ExpectedCondition { condition: "DeletionBlocked", status: "True", reason: "HoldsData" };
-    let message = context.kube.wait_reported(PARTITION_GROUP_KIND, PARTITION_GROUP, expected, seconds(30))?;
-    ensure!(message.contains("deletionPolicy"), "the condition does not say what to do: {message}");
-    context.step(&format!("the condition says: {message}"));
+    let message =
+        wait_problem(context, (PARTITION_GROUP_KIND, PARTITION_GROUP), "DeletionBlocked", "HoldsData", seconds(30))?;
+    ensure_shows(&message, &["deletionPolicy"])?;
     let after = fixture.wait_complete(0)?;
     ensure!(
         after.term == before.term,
@@ -49,16 +50,12 @@ pub(super) fn cluster_recreated_with_retained_volumes(context: &Context<'_>) -> 
     drop(api);
 
     context.kube.run(&["delete", CLUSTERS, CLUSTER, "--timeout=60s"])?;
-    poll::until("the pods to be gone", seconds(60), || {
-        let pods = fixture.pods()?;
-        ensure!(pods.is_empty(), "still there: {pods:?}");
-        Ok(())
-    })?;
+    context.kube.wait_pod_count("coterie.dev/role=member", 0, seconds(60))?;
     let claims = context.kube.list("persistentvolumeclaims", "")?;
     ensure!(claims.len() == 3, "{} volume claims were retained, not 3", claims.len());
     context.step("the Cluster is deleted, its volumes are retained");
 
-    context.kube.apply(&cluster(CLUSTER, context.installation.image()).to_string())?;
+    context.kube.apply(&cluster(CLUSTER, context.installation.image()))?;
     fixture.wait_ready()?;
     let after = fixture.wait_complete(before.term)?;
     let now = self::identity(context)?;
@@ -176,17 +173,14 @@ fn write_to_replica(member: &Api) -> Result<()> {
 fn plan_recovery(context: &Context<'_>) -> Result<Value> {
     let recovery = json!({"apiVersion": "coterie.dev/v1alpha1", "kind": "Recovery", "metadata": {"name": "again"},
         "spec": {"clusterRef": {"name": CLUSTER}}});
-    context.kube.apply(&recovery.to_string())?;
+    context.kube.apply(&recovery)?;
     wait_recovery_phase(context, "Planned")
 }
 
 /// Waits until the Recovery is in this phase, and returns its status.
 fn wait_recovery_phase(context: &Context<'_>, phase: &str) -> Result<Value> {
-    poll::until(&format!("the Recovery to be {phase}"), READY_TIMEOUT, || {
-        let status = context.kube.get(RECOVERIES, "again")?["status"].take();
-        ensure!(status["phase"] == phase, "it is {status}");
-        Ok(status)
-    })
+    let mut recovery = context.kube.wait_field((RECOVERIES, "again"), "/status/phase", json!(phase), READY_TIMEOUT)?;
+    Ok(recovery["status"].take())
 }
 
 pub(super) fn nodes_lost_for_good(context: &Context<'_>) -> Result<()> {

@@ -7,14 +7,16 @@ use serde_json::json;
 
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{Fixture, PARTITION_GROUPS, READY_TIMEOUT};
-use crate::kube::{Kubectl, Pod};
+use crate::fixture::{Fixture, PARTITION_GROUPS};
+use crate::kube::Kubectl;
 use crate::manifests::{CLUSTER, partition_group};
 use crate::poll::{self, seconds};
 use crate::scenarios::examples::apply_example;
 
 /// The name of the example's PartitionGroup.
 const FAST: &str = "fast";
+/// The selector of its pods.
+const FAST_PODS: &str = "coterie.dev/partition-group=fast";
 /// The zone label of nodes.
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// The timeout for moving partitions.
@@ -35,11 +37,11 @@ pub(super) fn dedicated_partition_group(context: &Context<'_>) -> Result<()> {
 fn check_dedicated_pods(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::apply(context)?;
     apply_example(context, "partition-group-dedicated.yaml")?;
-    context.kube.wait_condition((PARTITION_GROUPS, FAST), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(PARTITION_GROUPS, FAST)?;
     let api = Api::open(&context.kube, &fixture.pods()?[0].name)?;
     let kept = format!("/v1/groups/kept?partition-group={FAST}");
     api.request("PUT", &kept, Some(&json!({})))?.ok()?;
-    let pods = dedicated_pods(&context.kube)?;
+    let pods = context.kube.pods(FAST_PODS)?;
     let names: BTreeSet<&str> = pods.iter().map(|pod| pod.name.as_str()).collect();
     for (group, is_dedicated) in [(FAST, true), ("data", false)] {
         for replicas in replicas(&context.kube, group)? {
@@ -64,33 +66,21 @@ fn check_dedicated_pods(context: &Context<'_>) -> Result<()> {
     context.step("partitions have followed the zones of their nodes");
 
     context.kube.patch(PARTITION_GROUPS, FAST, &json!({"spec": {"dedicated": {"members": 2}}}))?;
-    poll::until("the third pod to be gone", MOVE_TIMEOUT, || {
-        let pods = dedicated_pods(&context.kube)?;
-        ensure!(pods.len() == 2, "there are {pods:?}");
-        Ok(())
-    })?;
-    context.kube.wait_condition((PARTITION_GROUPS, FAST), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_pod_count(FAST_PODS, 2, MOVE_TIMEOUT)?;
+    context.kube.wait_ready(PARTITION_GROUPS, FAST)?;
     context.step("a dedicated pod was removed");
     api.request("GET", &kept, None)?.ok()?;
     api.request("DELETE", &format!("{kept}&confirm=kept"), None)?.ok()?;
     context.kube.run(&["delete", PARTITION_GROUPS, FAST, "--timeout=60s"])?;
-    poll::until("its pods to be gone", seconds(60), || {
-        let pods = dedicated_pods(&context.kube)?;
-        ensure!(pods.is_empty(), "there are {pods:?}");
-        Ok(())
-    })?;
+    context.kube.wait_pod_count(FAST_PODS, 0, seconds(60))?;
     context.step("the group and its pods are deleted");
 
     // Recreate the group with Raft. The registry knows the members' names, and their volumes are new.
     let mut durable = partition_group(FAST, CLUSTER);
     durable["spec"]["dedicated"] = json!({"storage": {"size": "256Mi"}});
-    context.kube.apply(&durable.to_string())?;
-    context.kube.wait_condition((PARTITION_GROUPS, FAST), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&durable)?;
+    context.kube.wait_ready(PARTITION_GROUPS, FAST)?;
     api.request("PUT", &kept, Some(&json!({})))?.ok().map(drop)
-}
-
-fn dedicated_pods(kube: &Kubectl) -> Result<Vec<Pod>> {
-    kube.pods(&format!("coterie.dev/partition-group={FAST}"))
 }
 
 /// Sets or removes the zone label of nodes.

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::api::Api;
 use crate::context::Context;
 use crate::environment::repository;
-use crate::fixture::{CLUSTERS, ELECTION_TIMEOUT, PARTITION_GROUPS, READY_TIMEOUT};
+use crate::fixture::{CLUSTERS, ELECTION_TIMEOUT, PARTITION_GROUPS};
 use crate::kube::Kubectl;
 use crate::manifests::GROUP;
 use crate::poll::{self, seconds};
@@ -23,10 +23,7 @@ pub(super) fn helm_install_apply_elect(context: &Context<'_>) -> Result<()> {
     context.measured(format!("helm install: operator ready after {:.1} s", started.elapsed().as_secs_f64()));
 
     let applied = Instant::now();
-    apply_example(context, "cluster.yaml")?;
-    let (cluster, group) = (only(context, CLUSTERS)?, only(context, PARTITION_GROUPS)?);
-    context.kube.wait_condition((CLUSTERS, &cluster), "Ready", "True", READY_TIMEOUT)?;
-    context.kube.wait_condition((PARTITION_GROUPS, &group), "Ready", "True", READY_TIMEOUT)?;
+    let (cluster, group) = start_example_cluster(context)?;
     context.measured(format!(
         "kubectl apply: Cluster and PartitionGroup ready after {:.1} s",
         applied.elapsed().as_secs_f64()
@@ -72,17 +69,14 @@ pub(super) fn helm_install_apply_elect(context: &Context<'_>) -> Result<()> {
 pub(super) fn sidecars_alone(context: &Context<'_>) -> Result<()> {
     apply_example(context, "cluster-sidecars-alone.yaml")?;
     let cluster = only(context, CLUSTERS)?;
-    context.kube.wait_condition((CLUSTERS, &cluster), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, &cluster)?;
     let pods = context.kube.pods(&format!("coterie.dev/cluster={cluster}"))?;
     ensure!(pods.len() == 3 && pods.iter().all(|pod| pod.ready), "the pods are {pods:?}");
     Ok(())
 }
 
 pub(super) fn client_sidecar_deployment(context: &Context<'_>) -> Result<()> {
-    apply_example(context, "cluster.yaml")?;
-    let (cluster, group) = (only(context, CLUSTERS)?, only(context, PARTITION_GROUPS)?);
-    context.kube.wait_condition((CLUSTERS, &cluster), "Ready", "True", READY_TIMEOUT)?;
-    context.kube.wait_condition((PARTITION_GROUPS, &group), "Ready", "True", READY_TIMEOUT)?;
+    let (cluster, _) = start_example_cluster(context)?;
     apply_example(context, "deployment-client-sidecar.yaml")?;
     let deployments = context.kube.list("deployments", "")?;
     let deployment = deployments.first().ok_or_else(|| anyhow!("the example creates no Deployment"))?;
@@ -113,12 +107,11 @@ pub(super) fn client_sidecar_deployment(context: &Context<'_>) -> Result<()> {
     ensure!(output.contains(&leader), "a Job by the label alone does not see that {leader} leads: {output}");
     let lost = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "lost", "labels": {"coterie.dev/inject": "nobody"}},
         "spec": {"containers": [{"name": "lost", "image": "lost"}]}});
-    let rejection = context.kube.apply(&lost.to_string()).err().map(|error| format!("{error:#}")).unwrap_or_default();
+    let rejection = context.kube.apply(&lost).err().map(|error| format!("{error:#}")).unwrap_or_default();
     ensure!(rejection.contains("there is no Cluster `nobody`"), "a pod that names a missing Cluster: {rejection:?}");
 
     let elsewhere = context.kube.namespaced(&format!("{}-clients", context.kube.namespace()));
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": elsewhere.namespace()}});
-    context.kube.apply(&namespace.to_string())?;
+    elsewhere.create_namespace(json!({}))?;
     let seen = job_elsewhere(context, &elsewhere, &cluster, &leader);
     context.kube.run(&["delete", "namespace", elsewhere.namespace(), "--wait=false"])?;
     seen
@@ -129,7 +122,7 @@ fn job_elsewhere(context: &Context<'_>, elsewhere: &Kubectl, cluster: &str, lead
     let label = format!("{cluster}.{}", context.kube.namespace());
     let early = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "early", "labels": {"coterie.dev/inject": label}},
         "spec": {"containers": [{"name": "early", "image": "early"}]}});
-    let rejection = elsewhere.apply(&early.to_string()).err().map(|error| format!("{error:#}")).unwrap_or_default();
+    let rejection = elsewhere.apply(&early).err().map(|error| format!("{error:#}")).unwrap_or_default();
     ensure!(
         rejection.contains("spec.clients.namespaces"),
         "a namespace that the Cluster does not allow: {rejection:?}"
@@ -143,6 +136,23 @@ fn job_elsewhere(context: &Context<'_>, elsewhere: &Kubectl, cluster: &str, lead
     elsewhere.run(&["wait", "--for=condition=Complete", "--timeout=90s", "job/report"])?;
     let output = elsewhere.run(&["logs", "job/report", "--container=report"])?;
     ensure!(output.contains(leader), "a Job of another namespace does not see that {leader} leads: {output}");
+    Ok(())
+}
+
+/// Applies cluster.yaml, and returns the names of its Cluster and its PartitionGroup once both are ready.
+fn start_example_cluster(context: &Context<'_>) -> Result<(String, String)> {
+    apply_example(context, "cluster.yaml")?;
+    let (cluster, group) = (only(context, CLUSTERS)?, only(context, PARTITION_GROUPS)?);
+    context.kube.wait_ready(CLUSTERS, &cluster)?;
+    context.kube.wait_ready(PARTITION_GROUPS, &group)?;
+    Ok((cluster, group))
+}
+
+/// Applies the quick start's Cluster `demo`, and waits until it is ready.
+pub(super) fn start_demo_cluster(context: &Context<'_>) -> Result<()> {
+    apply_example(context, "quickstart-cluster.yaml")?;
+    context.kube.wait_ready(CLUSTERS, "demo")?;
+    context.step("the Cluster is ready");
     Ok(())
 }
 

@@ -3,10 +3,12 @@
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::json;
 
+use super::manual::ensure_shows;
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, ELECTION_TIMEOUT, Fixture, PARTITION_GROUPS, READY_TIMEOUT, container};
-use crate::kube::ExpectedCondition;
+use crate::fixture::{
+    CLUSTER_KIND, CLUSTERS, ELECTION_TIMEOUT, Fixture, PARTITION_GROUPS, READY_TIMEOUT, container, wait_problem,
+};
 use crate::manifests::{CLUSTER, GROUP, PARTITION_GROUP, cluster, partition_group, sidecars_alone};
 use crate::poll::{self, seconds};
 
@@ -15,25 +17,19 @@ const POD_RETRY_TIMEOUT: std::time::Duration = seconds(30);
 
 pub(super) fn quota_and_limits(context: &Context<'_>) -> Result<()> {
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": {"pods": "2"}}});
-    context.kube.apply(&quota.to_string())?;
-    context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
-    let expected = |reason| ExpectedCondition { condition: "Ready", status: "False", reason };
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected("PodsNotCreated"), seconds(60))?;
-    ensure!(message.contains("exceeded quota: few"), "the condition does not name the quota: {message}");
-    context.step(&format!("the condition says: {message}"));
+    context.kube.apply(&quota)?;
+    context.kube.apply(&sidecars_alone(CLUSTER))?;
+    let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "PodsNotCreated", seconds(60))?;
+    ensure_shows(&message, &["exceeded quota: few"])?;
     context.kube.run(&["delete", "resourcequota", "few"])?;
     context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", POD_RETRY_TIMEOUT)?;
 
     let small = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
         "spec": {"limits": [{"type": "Container", "max": {"memory": "32Mi"}}]}});
-    context.kube.apply(&small.to_string())?;
+    context.kube.apply(&small)?;
     context.kube.run(&["delete", "pod", &format!("{CLUSTER}-2")])?;
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected("PodsNotCreated"), seconds(60))?;
-    ensure!(
-        message.contains("maximum memory usage per Container is 32Mi"),
-        "the condition does not name the limit: {message}"
-    );
-    context.step(&format!("the condition says: {message}"));
+    let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Ready", "PodsNotCreated", seconds(60))?;
+    ensure_shows(&message, &["maximum memory usage per Container is 32Mi"])?;
     context.kube.run(&["delete", "limitrange", "small"])?;
     context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", POD_RETRY_TIMEOUT).map(drop)
 }
@@ -49,10 +45,10 @@ pub(super) fn another_sidecar(context: &Context<'_>) -> Result<()> {
         other.as_object_mut().context("a container is an object")?.remove(field);
     }
     spec["initContainers"] = json!([other]);
-    context.kube.apply(&both.to_string())?;
-    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
-    context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&both)?;
+    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER))?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
+    context.kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
     let api = Api::open(&context.kube, &format!("{CLUSTER}-0"))?;
     for group in [GROUP, "proxies"] {
         let led = || api.group(group)?.leader.ok_or_else(|| anyhow!("no member leads {group}"));
@@ -67,10 +63,8 @@ pub(super) fn sidecar_out_of_memory(context: &Context<'_>) -> Result<()> {
     let pod = fixture.pods()?.into_iter().next().context("there is a pod")?;
     let application = fixture.application_container(&pod.name)?;
     context.environment.exhaust_memory(&pod.node, &container(&context.kube, &pod.name, "coterie")?)?;
-    let expected = ExpectedCondition { condition: "Warning", status: "True", reason: "SidecarOutOfMemory" };
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(60))?;
-    ensure!(message.contains(&pod.name), "the condition does not name the pod: {message}");
-    context.step(&format!("the condition says: {message}"));
+    let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Warning", "SidecarOutOfMemory", seconds(60))?;
+    ensure_shows(&message, &[&pod.name])?;
     fixture.wait_ready()?;
     ensure!(fixture.application_container(&pod.name)? == application, "the application was restarted");
     Ok(())
@@ -80,13 +74,11 @@ pub(super) fn clocks_apart(context: &Context<'_>) -> Result<()> {
     let mut ahead = sidecars_alone(CLUSTER);
     ahead["spec"]["sidecar"] =
         json!({"image": context.installation.image_with_clock_ahead(90)?, "imagePullPolicy": "IfNotPresent"});
-    context.kube.apply(&ahead.to_string())?;
-    let expected = ExpectedCondition { condition: "Warning", status: "True", reason: "ClocksApart" };
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, READY_TIMEOUT)?;
+    context.kube.apply(&ahead)?;
+    let message = wait_problem(context, (CLUSTER_KIND, CLUSTER), "Warning", "ClocksApart", READY_TIMEOUT)?;
     ensure!(
         ["+89 s", "+90 s", "+91 s"].iter().any(|by| message.contains(by)),
         "the condition lacks the clock skew: {message}"
     );
-    context.step(&format!("the condition says: {message}"));
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT).map(drop)
+    context.kube.wait_ready(CLUSTERS, CLUSTER)
 }

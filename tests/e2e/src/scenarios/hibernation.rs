@@ -59,7 +59,7 @@ pub(super) fn hibernated_and_resumed(context: &Context<'_>) -> Result<()> {
     ensure!(claim_uids(context)? == claims, "the claims have changed");
     wait_published(context, fixture.wait_complete(term)?.term)?;
     for (group, expected) in [(PARTITION_GROUP, 200), (DEDICATED, 200), (IN_MEMORY, 404)] {
-        context.kube.wait_condition((PARTITION_GROUPS, group), "Ready", "True", READY_TIMEOUT)?;
+        context.kube.wait_ready(PARTITION_GROUPS, group)?;
         // A client backs off while no member runs.
         poll::until("the client to follow", seconds(15), || {
             let response = client.request("GET", &entry(group), None)?;
@@ -85,18 +85,16 @@ pub(super) fn hibernated_and_resumed(context: &Context<'_>) -> Result<()> {
 fn add_dependents(context: &Context<'_>) -> Result<()> {
     let leaders = json!([{"service": LEADER, "group": GROUP, "ports": [{"port": 8080}]}]);
     patch_spec(context, json!({"leaders": leaders, "storage": {"retention": "Delete"}}))?;
-    let mut dedicated = manifests::partition_group(DEDICATED, CLUSTER);
-    dedicated["spec"]["replicas"] = json!(1);
-    dedicated["spec"]["dedicated"] = json!({"members": 1, "storage": {"size": "256Mi", "retention": "Delete"}});
-    let mut pod = manifests::cluster(CLIENT, context.installation.image())["spec"]["template"].take();
-    (pod["apiVersion"], pod["kind"]) = (json!("v1"), json!("Pod"));
-    pod["metadata"] = json!({"name": CLIENT, "labels": {"coterie.dev/inject": CLUSTER}});
+    let storage = json!({"size": "256Mi", "retention": "Delete"});
+    let dedicated = manifests::dedicated_group(DEDICATED, json!({"members": 1, "storage": storage}));
+    let mut pod = manifests::application_pod(CLIENT, context.installation.image());
+    pod["metadata"]["labels"] = json!({"coterie.dev/inject": CLUSTER});
     pod["spec"]["containers"][0]["env"][0]["value"] = json!("reporters");
     for object in [dedicated, manifests::partition_group_in_memory(IN_MEMORY, CLUSTER), pod] {
-        context.kube.apply(&object.to_string())?;
+        context.kube.apply(&object)?;
     }
-    for object in [(PARTITION_GROUPS, DEDICATED), (PARTITION_GROUPS, IN_MEMORY), (CLUSTERS, CLUSTER)] {
-        context.kube.wait_condition(object, "Ready", "True", READY_TIMEOUT)?;
+    for (kind, name) in [(PARTITION_GROUPS, DEDICATED), (PARTITION_GROUPS, IN_MEMORY), (CLUSTERS, CLUSTER)] {
+        context.kube.wait_ready(kind, name)?;
     }
     context.kube.run(&["wait", "pod", CLIENT, "--for=condition=Ready", "--timeout=2m"]).map(drop)
 }

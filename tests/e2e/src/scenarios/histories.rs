@@ -27,8 +27,6 @@ const SCALE_TIMEOUT: Duration = seconds(300);
 /// The number of partitions in the scaling scenario, each with three replicas.
 const PARTITIONS: usize = 4;
 const SEED: u64 = 1;
-/// The file for the clients' trace, in the temporary directory.
-const TRACE: &str = "coterie-e2e-histories.trace";
 
 pub(super) fn histories_while_nodes_fail(context: &Context<'_>) -> Result<()> {
     with_clients(context, &Fixture::apply(context)?, drive)
@@ -45,46 +43,65 @@ pub(super) fn scaled_under_load(context: &Context<'_>) -> Result<()> {
     with_clients(context, &Fixture::with(context, &group)?, scale)
 }
 
-pub(super) type Drive = fn(&Context<'_>, &Fixture<'_>, &Runtime, &Clients) -> Result<()>;
+pub(super) type Drive = fn(&Context<'_>, &Fixture<'_>, &Workload<'_>) -> Result<()>;
 
-/// Runs `drive` while clients work in every pod, and saves their trace.
+/// Runs `drive` while clients work in every pod. Then checks their histories, and saves their trace.
 pub(super) fn with_clients(context: &Context<'_>, fixture: &Fixture<'_>, drive: Drive) -> Result<()> {
-    let tunnels = fixture
-        .pods()?
-        .iter()
-        .map(|pod| Tunnel::to_sidecar(context, &pod.name))
-        .collect::<Result<Vec<_>>>()
-        .context("open tunnels into the pods")?;
-    let members: Vec<_> = tunnels.iter().map(|tunnel| (tunnel.pod().to_owned(), tunnel.endpoint())).collect();
-    let runtime = Runtime::new().context("start a runtime")?;
-    let clients = {
-        let _guard = runtime.enter();
-        Clients::start(SEED, &members)?
-    };
-    let driven = drive(context, fixture, &runtime, &clients);
-    let trace = std::env::temp_dir().join(TRACE);
-    std::fs::write(&trace, &clients.history().observations().trace).context("write the trace")?;
-    driven.with_context(|| format!("the trace of the clients is {}", trace.display()))
+    let workload = Workload::start(context, fixture.pods()?.into_iter().map(|pod| pod.name))?;
+    let checked = workload
+        .wait_for_writes("at the beginning")
+        .and_then(|()| drive(context, fixture, &workload))
+        .and_then(|()| workload.check_histories());
+
+    let trace = std::env::temp_dir().join(format!("coterie-{}.trace", context.kube.namespace()));
+    std::fs::write(&trace, &workload.clients.history().observations().trace).context("write the trace")?;
+    checked.with_context(|| format!("the trace of the clients is {}", trace.display()))
 }
 
-/// Stops the clients, checks their histories, and records their statistics.
-pub(super) fn check_histories(context: &Context<'_>, runtime: &Runtime, clients: &Clients) -> Result<()> {
-    let summary = runtime.block_on(clients.finish())?;
-    context.measured(summary.to_string());
-    Ok(())
+/// Clients that work through the sidecars of pods, and record their histories.
+pub(super) struct Workload<'a> {
+    context: &'a Context<'a>,
+    pub(super) clients: Clients,
+    pub(super) runtime: Runtime,
 }
 
-fn drive(context: &Context<'_>, fixture: &Fixture<'_>, runtime: &Runtime, clients: &Clients) -> Result<()> {
-    let note = |what: &str| {
-        clients.history().note("all", what);
-        context.step(what);
-    };
-    runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
+impl<'a> Workload<'a> {
+    pub(super) fn start(context: &'a Context<'a>, pods: impl Iterator<Item = String>) -> Result<Self> {
+        let mut members = Vec::new();
+        for pod in pods {
+            let tunnel = Tunnel::to_sidecar(context, &pod).context("open a tunnel into a pod")?;
+            members.push((pod, tunnel.endpoint()));
+        }
 
+        let runtime = Runtime::new().context("start a runtime")?;
+        let clients = runtime.block_on(async { Clients::start(SEED, &members) })?;
+        Ok(Self { context, clients, runtime })
+    }
+
+    /// Prints a step, and adds it to the trace.
+    pub(super) fn note(&self, what: &str) {
+        self.clients.history().note("all", what);
+        self.context.step(what);
+    }
+
+    /// Waits for new writes through every pod. `when` names the moment in an error.
+    pub(super) fn wait_for_writes(&self, when: &str) -> Result<()> {
+        self.runtime.block_on(self.clients.wait_for_writes()).with_context(|| when.to_owned())
+    }
+
+    /// Stops the clients, checks their histories, and records their statistics.
+    pub(super) fn check_histories(&self) -> Result<()> {
+        let summary = self.runtime.block_on(self.clients.finish())?;
+        self.context.measured(summary.to_string());
+        Ok(())
+    }
+}
+
+fn drive(context: &Context<'_>, fixture: &Fixture<'_>, workload: &Workload<'_>) -> Result<()> {
     let cut = leaders_pod(context, fixture)?;
-    note(&format!("cut off {}, where {} and a leader are", cut.node, cut.name));
+    workload.note(&format!("cut off {}, where {} and a leader are", cut.node, cut.name));
     let newest_term = || {
-        let seen = clients.history().observations();
+        let seen = workload.clients.history().observations();
         seen.claims.iter().filter(|claim| claim.group == GROUPS[0]).map(|claim| claim.term).max()
     };
     let term = newest_term();
@@ -92,59 +109,54 @@ fn drive(context: &Context<'_>, fixture: &Fixture<'_>, runtime: &Runtime, client
     poll::hold_fault(CUT);
     let led = newest_term() > term;
     context.environment.heal_node(&cut.node)?;
-    note("healed");
+    workload.note("healed");
     ensure!(led, "no other member led {} while its leader was cut off", GROUPS[0]);
     fixture.wait_ready()?;
-    runtime.block_on(clients.wait_for_writes()).context("after a node was cut off")?;
+    workload.wait_for_writes("after a node was cut off")?;
 
     let killed = leaders_pod(context, fixture)?;
-    note(&format!("kill {}, where {} and a leader are", killed.node, killed.name));
+    workload.note(&format!("kill {}, where {} and a leader are", killed.node, killed.name));
     context.environment.kill_node(&killed.node)?;
     poll::hold_fault(WITHOUT_POWER);
     context.environment.start_node(&killed.node)?;
-    note("started");
+    workload.note("started");
     super::nodes::wait_restarted(fixture, &killed)?;
     fixture.wait_ready()?;
-    runtime.block_on(clients.wait_for_writes()).context("after a node was killed")?;
+    workload.wait_for_writes("after a node was killed")?;
 
     let drained = leaders_pod(context, fixture)?;
-    note(&format!("drain {}, where {} and a leader are", drained.node, drained.name));
+    workload.note(&format!("drain {}, where {} and a leader are", drained.node, drained.name));
     let emptied = drain(context, &drained);
     context.kube.run(&["uncordon", &drained.node])?;
     emptied?;
-    note("uncordoned");
+    workload.note("uncordoned");
     fixture.wait_replaced(&drained)?;
-    fixture.wait_ready()?;
-
-    check_histories(context, runtime, clients)
+    fixture.wait_ready()
 }
 
 pub(super) fn nodes_drained_in_turn(context: &Context<'_>) -> Result<()> {
-    with_clients(context, &Fixture::apply(context)?, |context, fixture, runtime, clients| {
-        runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
+    with_clients(context, &Fixture::apply(context)?, |context, fixture, workload| {
         for pod in fixture.pods()? {
-            clients.history().note("all", &format!("drain {}, where {} is", pod.node, pod.name));
+            workload.note(&format!("drain {}, where {} is", pod.node, pod.name));
             let emptied = drain(context, &pod);
             context.kube.run(&["uncordon", &pod.node])?;
             emptied?;
             fixture.wait_replaced(&pod)?;
             fixture.wait_ready()?;
-            runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after {} was drained", pod.node))?;
+            workload.wait_for_writes(&format!("after {} was drained", pod.node))?;
         }
-        check_histories(context, runtime, clients)
+        Ok(())
     })
 }
 
-fn kill_primary(context: &Context<'_>, fixture: &Fixture<'_>, runtime: &Runtime, clients: &Clients) -> Result<()> {
-    runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
+fn kill_primary(context: &Context<'_>, fixture: &Fixture<'_>, workload: &Workload<'_>) -> Result<()> {
     let primary = Api::open(&context.kube, &fixture.pods()?[0].name)?.partition_leader(PARTITION_GROUP, 1)?;
     let primary = fixture.pod(&primary)?;
     let others = fixture.others(&primary.name)?;
     // The first write of a map also records it in the management group, which is no part of a failover.
     (0..MAPS).try_for_each(|map| write(&others[0], map))?;
     let what = format!("kill {}, where {} and a primary are", primary.node, primary.name);
-    clients.history().note("all", &what);
-    context.step(&what);
+    workload.note(&what);
     let killed = Instant::now();
     context.environment.kill_node(&primary.node)?;
     // A map is in one partition. There are more maps than partitions, so that every partition gets some.
@@ -174,23 +186,20 @@ fn kill_primary(context: &Context<'_>, fixture: &Fixture<'_>, runtime: &Runtime,
     context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "DataAtRisk", "False", READY_TIMEOUT)?;
     let status = context.kube.get(PARTITION_GROUPS, PARTITION_GROUP)?["status"].take();
     ensure!(status["dataLosses"] == 0, "data was lost: {status}");
-    check_histories(context, runtime, clients)
+    Ok(())
 }
 
-fn scale(context: &Context<'_>, fixture: &Fixture<'_>, runtime: &Runtime, clients: &Clients) -> Result<()> {
-    runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
+fn scale(context: &Context<'_>, fixture: &Fixture<'_>, workload: &Workload<'_>) -> Result<()> {
     for pods in [5, 3] {
         let what = format!("scale to {pods}");
-        clients.history().note("all", &what);
-        context.step(&what);
+        workload.note(&what);
         let started = Instant::now();
         context.kube.run(&["scale", &format!("{CLUSTERS}/{CLUSTER}"), &format!("--replicas={pods}")])?;
         let load = poll::until(&format!("partitions on {pods} pods"), SCALE_TIMEOUT, || load(context, fixture, pods))?;
         context.measured(format!("{what}: partitions moved within {:.0} s, {load:?}", started.elapsed().as_secs_f64()));
-        runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after {what}"))?;
+        workload.wait_for_writes(&format!("after {what}"))?;
     }
-    fixture.wait_ready()?;
-    check_histories(context, runtime, clients)
+    fixture.wait_ready()
 }
 
 /// Returns the number of replicas on each pod. Fails unless `count` pods are ready and each has its share.

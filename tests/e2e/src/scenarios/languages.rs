@@ -1,32 +1,22 @@
 //! The example applications in Go and Python, and `coterie lead`.
 
-use std::process::Command;
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::context::Context;
-use crate::environment::repository;
-use crate::fixture::{CLUSTERS, READY_TIMEOUT};
+use crate::fixture::CLUSTERS;
 use crate::manifests::{CLUSTER, PARTITION_GROUP, cluster, partition_group};
 use crate::poll::{self, seconds};
-use crate::process;
 
+/// The image that examples.sh builds.
 pub(super) const IMAGE: &str = "localhost/coterie-examples:dev";
 /// The container that runs `coterie lead`.
 const COMMAND: &str = "command";
 /// The other containers, each with the text that its leader prints when a task is complete.
 const WORKERS: [(&str, &str); 2] = [("go", ": got report "), ("python", " got reply ")];
 
-/// Builds [`IMAGE`], and loads it onto the nodes.
-pub(super) fn load_image(context: &Context<'_>) -> Result<()> {
-    let script = repository()?.join("tests/e2e/examples.sh");
-    let archive = process::run(Command::new(&script).arg(IMAGE), None).context("build the image of the examples")?;
-    context.environment.load(std::path::Path::new(archive.trim())).context("load the image onto the nodes")
-}
-
 pub(super) fn examples_in_three_languages(context: &Context<'_>) -> Result<()> {
-    load_image(context)?;
+    context.installation.load_image("examples.sh")?;
 
     let name = json!([{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]);
     let container = |name: &str, image: &str, command: Value, env: &Value| {
@@ -42,9 +32,9 @@ pub(super) fn examples_in_three_languages(context: &Context<'_>) -> Result<()> {
         container("go", IMAGE, json!(["/worker-go", "-group", "in-go", "-name", "$(POD)"]), &name),
         container("python", IMAGE, json!(["/python/bin/python3", "/python/worker.py", "$(POD)", "in-python"]), &name),
     ]);
-    context.kube.apply(&applied.to_string())?;
-    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&applied)?;
+    context.kube.apply(&partition_group(PARTITION_GROUP, CLUSTER))?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     let pods: Vec<String> = context.kube.pods(&format!("app={CLUSTER}"))?.into_iter().map(|pod| pod.name).collect();
     ensure!(pods.len() == 3, "the pods are {pods:?}");
 

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::api::number;
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture};
+use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, patch_spec};
 use crate::http::Client;
 use crate::manifests::{CLUSTER, GROUP};
 use crate::poll::{self, seconds};
@@ -30,7 +30,7 @@ const REACHED_MAX: Duration = Duration::from_millis(1_500);
 pub(super) fn leader_has_a_service(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::apply(context)?;
     let leaders = json!([{"service": SERVICE, "group": GROUP, "ports": [{"port": PORT, "targetPort": 8080}]}]);
-    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"leaders": leaders}}))?;
+    patch_spec(context, json!({"leaders": leaders}))?;
     let slice = EndpointSliceWatch::watch(context)?;
     let (mut shown, mut reached) = (Vec::new(), Vec::new());
     let mut view = fixture.wait_complete(0)?;
@@ -40,7 +40,7 @@ pub(super) fn leader_has_a_service(context: &Context<'_>) -> Result<()> {
     for round in 0..CHANGES {
         if round == CHANGES / 2 {
             // A paused Cluster still publishes its leaders.
-            context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"paused": true}}))?;
+            patch_spec(context, json!({"paused": true}))?;
             context.kube.wait_condition((CLUSTERS, CLUSTER), "ReconciliationPaused", "True", seconds(30))?;
         }
         let leader = view.leader.clone().ok_or_else(|| anyhow!("the group has no leader"))?;
@@ -74,7 +74,7 @@ pub(super) fn leader_has_a_service(context: &Context<'_>) -> Result<()> {
     })?;
     let message = context.kube.wait_event((CLUSTER_KIND.1, CLUSTER), "GroupLeaderChanged", seconds(15))?;
     context.step(&format!("an event says: {message}"));
-    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"leaders": null, "paused": false}}))?;
+    patch_spec(context, json!({"leaders": null, "paused": false}))?;
     for kind in ["service", "endpointslice", "lease"] {
         context.kube.wait_gone(kind, SERVICE, seconds(30))?;
     }

@@ -23,7 +23,7 @@ fn wait_and_upgrade(context: &Context<'_>) -> Result<()> {
     let page = Page::read("docs/operations/maintenance-windows.md")?;
     let mut cluster = manifests::sidecars_alone(CLUSTER);
     (cluster["spec"]["replicas"], cluster["spec"]["managementVoters"]) = (json!(1), json!(1));
-    context.kube.apply(&cluster.to_string())?;
+    context.kube.apply(&cluster)?;
     page.run(context, "Set a window")?;
     wait_ready(context)?;
     open_window_in(context, 12 * 3600)?;

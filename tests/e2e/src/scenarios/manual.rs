@@ -15,8 +15,7 @@ use crate::process;
 /// Runs the steps that work on any cluster. tests/e2e/kind.sh runs the others.
 pub(super) fn quick_start_page(context: &Context<'_>) -> Result<()> {
     // The manifests have only the fields that a reader needs, which the level `restricted` rejects.
-    let baseline = "pod-security.kubernetes.io/enforce=baseline";
-    context.kube.run(&["label", "namespace", context.kube.namespace(), "--overwrite", baseline])?;
+    context.kube.enforce_pod_security("baseline")?;
     let page = Page::read("docs/quickstart-kubernetes.md")?;
     page.run(context, "On a cluster of your own")?;
 
@@ -52,11 +51,7 @@ pub(super) fn operations_pages(context: &Context<'_>) -> Result<()> {
     let workloads = Page::read("docs/operations/workloads.md")?;
     ensure_shows(&workloads.run(context, "Add a client sidecar")?, &[&leader])?;
     workloads.run(context, "Route a Service to the leader")?;
-    poll::until("the Lease to name the leader", seconds(30), || {
-        let lease = context.kube.get("lease", "workers-leader")?;
-        ensure!(lease["spec"]["holderIdentity"] == *leader, "the Lease is {lease}");
-        Ok(())
-    })?;
+    context.kube.wait_field(("lease", "workers-leader"), "/spec/holderIdentity", json!(leader), seconds(30))?;
 
     let pod = format!("{CLUSTER}-0");
     Page::read("docs/operations/capacity.md")?.run(context, "Raise the memory limit")?;

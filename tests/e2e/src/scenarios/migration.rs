@@ -13,7 +13,7 @@ use crate::fixture::{
     CLUSTERS, ELECTION_TIMEOUT, Fixture, PARTITION_GROUPS, READY_TIMEOUT, events, patch_spec, wait_ready, wait_reason,
 };
 use crate::http::Client;
-use crate::manifests::{CLUSTER, GROUP, cluster, sidecars_alone};
+use crate::manifests::{self, CLUSTER, GROUP, cluster, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
@@ -24,7 +24,7 @@ pub(super) fn second_partition_group(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::applied(context)?;
     let before = fixture.wait_complete(0)?;
     apply_example(context, "partition-group-dedicated.yaml")?;
-    context.kube.wait_condition((PARTITION_GROUPS, "fast"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(PARTITION_GROUPS, "fast")?;
     for api in fixture.others("")? {
         let after = api.group(GROUP)?;
         ensure!((after.term, &after.members) == (before.term, &before.members), "the group is {}", after.raw);
@@ -32,21 +32,16 @@ pub(super) fn second_partition_group(context: &Context<'_>) -> Result<()> {
     patch_spec(context, json!({"defaultPartitionGroup": "fast"}))?;
     wait_reason(context, "Degraded", "DefaultPartitionGroupRefused")?;
     let wait_default = |name: &str| {
-        poll::until(&format!("the default to be {name}"), READY_TIMEOUT, || {
-            let status = context.kube.get(CLUSTERS, CLUSTER)?["status"].take();
-            ensure!(status["defaultPartitionGroup"] == name, "the status is {status}");
-            Ok(())
-        })
+        context.kube.wait_field((CLUSTERS, CLUSTER), "/status/defaultPartitionGroup", json!(name), READY_TIMEOUT)
     };
     wait_default("data")?;
     context.kube.run(&["annotate", CLUSTERS, CLUSTER, "coterie.dev/force-default-partition-group=fast"])?;
-    wait_default("fast")
+    wait_default("fast").map(drop)
 }
 
 fn budget(name: &str, labels: &Value) -> String {
     let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": labels}});
-    json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": spec})
-        .to_string()
+    manifests::object("policy/v1", "PodDisruptionBudget", name, spec).to_string()
 }
 
 pub(super) fn two_budgets(context: &Context<'_>) -> Result<()> {
@@ -69,7 +64,7 @@ pub(super) fn lead_with_probes(context: &Context<'_>) -> Result<()> {
     let container = &mut object["spec"]["template"]["spec"]["containers"][0];
     container["command"] = json!(["/run/coterie/bin/coterie", "lead", "single", "--", "/worker"]);
     container["livenessProbe"] = json!({"tcpSocket": {"port": "http"}, "periodSeconds": 2});
-    context.kube.apply(&object.to_string())?;
+    context.kube.apply(&object)?;
     // The worker joins its group, so the members are the pods in which the command runs.
     let runs_in = |other_than: &str| {
         wait_ready(context)?;
@@ -90,15 +85,14 @@ pub(super) fn lead_with_probes(context: &Context<'_>) -> Result<()> {
 }
 
 pub(super) fn volumes_come_along(context: &Context<'_>) -> Result<()> {
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let left = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "files-orders-0"}, "spec": spec});
-    context.kube.apply(&left.to_string())?;
+    let left = manifests::claim("files-orders-0");
+    context.kube.apply(&left)?;
     let mut object = sidecars_alone(CLUSTER);
-    object["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "files"}, "spec": spec}]);
+    object["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "files"}, "spec": left["spec"]}]);
     // Only tests/kube is known to have no volume of that size, and no expansion.
     let is_limited = context.environment.is_local();
     object["spec"]["storage"]["size"] = json!(if is_limited { "9Ti" } else { "1Gi" });
-    context.kube.apply(&object.to_string())?;
+    context.kube.apply(&object)?;
     if is_limited {
         for reason in ["VolumePending", "VolumeResizeRefused"] {
             patch_spec(context, json!({"storage": {"size": "9Ti"}}))?;
@@ -153,10 +147,9 @@ pub(super) fn chart_moves_in(context: &Context<'_>) -> Result<()> {
 
 /// Installs the chart of `helm create` with the example application and a budget, and a pod that requests come from.
 fn install_chart(context: &Context<'_>, directory: &Path) -> Result<()> {
-    let pod = cluster("client", context.installation.image())["spec"]["template"]["spec"].take();
-    context
-        .kube
-        .apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": pod}).to_string())?;
+    let client = manifests::application_pod("client", context.installation.image());
+    context.kube.apply(&client)?;
+    let pod = &client["spec"];
     let (image, tag) = context.installation.image().rsplit_once(':').context("the image has no tag")?;
     let probe = json!({"httpGet": {"path": "/healthz"}, "periodSeconds": 2});
     let values = json!({

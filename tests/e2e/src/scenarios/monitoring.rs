@@ -7,14 +7,14 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::reporting::while_cordoned;
-use crate::api::Api;
+use crate::api::{Api, items};
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT, container};
 use crate::manifests::{CLUSTER, GROUP, partition_group_in_memory, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
-use crate::prometheus::{self, Prometheus, items, text};
+use crate::prometheus::{self, Prometheus, text};
 
 /// The alerts that wait for minutes. They wait 10 s here, and tests/monitoring checks their defaults.
 const SHORTENED: [&str; 14] = [
@@ -55,8 +55,8 @@ fn enable_bundle(context: &Context<'_>) -> Result<()> {
 
 fn cause_everything(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::apply(context)?;
-    context.kube.apply(&partition_group_in_memory("cache", CLUSTER).to_string())?;
-    context.kube.wait_condition((PARTITION_GROUPS, "cache"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&partition_group_in_memory("cache", CLUSTER))?;
+    context.kube.wait_ready(PARTITION_GROUPS, "cache")?;
     let prometheus = Prometheus::start(context)?;
     context.step("the only member of a group takes three of its four shards");
     let api = Api::open(&context.kube, "orders-0")?;
@@ -182,14 +182,14 @@ fn query_dashboard(context: &Context<'_>, prometheus: &Prometheus) -> Result<()>
 
 fn neglect_a_cluster(context: &Context<'_>, alerts: &mut AlertWatch<'_>) -> Result<()> {
     context.step("a Cluster starts with a CA that expires in ten days");
-    context.kube.apply(&expiring_ca()?.to_string())?;
+    context.kube.apply(&expiring_ca()?)?;
     let size = "256Mi";
     context.environment.create_small_volumes(size)?;
     let mut cluster = sidecars_alone(NEGLECTED);
     cluster["spec"] = json!({"replicas": 1, "managementVoters": 1, "storage": {"size": size},
         "sidecar": {"resources": {"limits": {"memory": "128Mi"}}}});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.wait_condition((CLUSTERS, NEGLECTED), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&cluster)?;
+    context.kube.wait_ready(CLUSTERS, NEGLECTED)?;
 
     context.step("its data takes 19 MB of a budget of 22 MB");
     let pod = format!("{NEGLECTED}-0");
@@ -204,7 +204,7 @@ fn neglect_a_cluster(context: &Context<'_>, alerts: &mut AlertWatch<'_>) -> Resu
     context.step("a partition group uses the one name of its quota");
     let mut group = crate::manifests::partition_group("small", NEGLECTED);
     (group["spec"]["replicas"], group["spec"]["quota"]) = (json!(1), json!({"names": 1}));
-    context.kube.apply(&group.to_string())?;
+    context.kube.apply(&group)?;
     poll::until("the partition group to take a write", READY_TIMEOUT, || {
         api.request("PUT", "/v1/maps/only/entries/key?partition-group=small", Some(&json!("value")))?.ok()
     })?;

@@ -6,12 +6,14 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::clients;
-use super::histories::{check_histories, with_clients};
+use super::histories::with_clients;
 use crate::api::Api;
 use crate::context::Context;
 use crate::environment::repository;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, container, container_in, patch_spec};
-use crate::kube::{ExpectedCondition, condition};
+use crate::fixture::{
+    CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, container, container_in, patch_spec, wait_problem,
+};
+use crate::kube::condition;
 use crate::manifests::{CLUSTER, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -22,31 +24,25 @@ const OUTAGE: Duration = seconds(30);
 const SMALL: &str = "256Mi";
 
 pub(super) fn api_server_away(context: &Context<'_>) -> Result<()> {
-    with_clients(context, &Fixture::apply(context)?, |context, fixture, runtime, clients| {
-        runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
+    with_clients(context, &Fixture::apply(context)?, |context, fixture, workload| {
         let pod = fixture.pods()?.into_iter().next().context("there is a pod")?;
         let sidecar = container(&context.kube, &pod.name, "coterie")?;
         let kill = context.environment.kill_container(&pod.node, &sidecar)?;
-        let note = |what: &str| {
-            clients.history().note("all", what);
-            context.step(what);
-        };
-        note("the API server is cut off");
+        workload.note("the API server is cut off");
         context.environment.cut_control_plane()?;
         let served = (|| {
-            runtime.block_on(clients.wait_for_writes()).context("without an API server")?;
-            note(&format!("the sidecar of {} is killed", pod.name));
+            workload.wait_for_writes("without an API server")?;
+            workload.note(&format!("the sidecar of {} is killed", pod.name));
             kill.send()?;
             poll::hold_fault(OUTAGE);
-            runtime.block_on(clients.wait_for_writes()).context("without a sidecar and an API server")
+            workload.wait_for_writes("without a sidecar and an API server")
         })();
         context.environment.heal_control_plane()?;
-        note("healed");
+        workload.note("healed");
         served?;
         poll::until("the API server", READY_TIMEOUT, || context.kube.run(&["get", "--raw=/readyz"]))?;
         fixture.wait_ready()?;
-        runtime.block_on(clients.wait_for_writes()).context("at the end")?;
-        check_histories(context, runtime, clients)
+        workload.wait_for_writes("at the end")
     })
 }
 
@@ -54,23 +50,21 @@ pub(super) fn volume_full(context: &Context<'_>) -> Result<()> {
     context.environment.create_small_volumes(SMALL)?;
     let mut cluster = sidecars_alone(CLUSTER);
     cluster["spec"] = json!({"replicas": 1, "managementVoters": 1, "storage": {"size": SMALL}});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&cluster)?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     let pod = format!("{CLUSTER}-0");
     let api = Api::open(&context.kube, &pod)?;
     let entry = "/v1/maps/settings/entries/colour";
     api.request("PUT", entry, Some(&json!("blue")))?.ok().context("write")?;
 
     let (node, filler) = fill_volume(context, &pod)?;
-    let expected = ExpectedCondition { condition: "Degraded", status: "True", reason: "WritesRefused" };
-    let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(60))?;
-    context.step(&format!("the condition says: {message}"));
+    wait_problem(context, (CLUSTER_KIND, CLUSTER), "Degraded", "WritesRefused", seconds(60))?;
     let rejected = api.request("PUT", entry, Some(&json!("red")))?.ok();
     ensure!(rejected.is_err(), "a full volume accepted a write");
     ensure!(api.request("GET", entry, None)?.ok()? == json!("blue"), "the written value is missing");
 
     context.environment.run_on_node(&node, &format!("rm {filler}")).context("free the volume")?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     api.request("PUT", entry, Some(&json!("red")))?.ok().context("write after freeing space").map(drop)
 }
 
@@ -86,16 +80,16 @@ pub(super) fn default_deny(context: &Context<'_>) -> Result<()> {
     context.environment.enforce_policies()?;
     let deny = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "deny"},
         "spec": {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}});
-    context.kube.apply(&deny.to_string())?;
+    context.kube.apply(&deny)?;
     // A member reports what it waits for only once it has its certificate. Without this policy, it would get one only if it
     // started before the node enforces the denial.
     let ports = json!([{"port": 53, "protocol": "UDP"}, {"port": 53}, {"port": 443}, {"port": 9443}]);
     let issuer = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "issuer"},
         "spec": {"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"ports": ports}]}});
-    context.kube.apply(&issuer.to_string())?;
+    context.kube.apply(&issuer)?;
     let mut cluster = sidecars_alone(CLUSTER);
     cluster["spec"]["security"] = json!({"networkPolicy": true});
-    context.kube.apply(&cluster.to_string())?;
+    context.kube.apply(&cluster)?;
     let message = poll::until("the Cluster to report what it waits for", seconds(60), || {
         let cluster = context.kube.get(CLUSTERS, CLUSTER)?;
         let ready = condition(&cluster, "Ready").context("it has no condition yet")?;
@@ -114,7 +108,7 @@ pub(super) fn default_deny(context: &Context<'_>) -> Result<()> {
     ensure_closed()?;
 
     Page::read("docs/operations/security.md")?.run(context, "NetworkPolicies")?;
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
     ensure_closed()?;
     context.step("with the policies of the documentation it is ready");
 
@@ -124,7 +118,7 @@ pub(super) fn default_deny(context: &Context<'_>) -> Result<()> {
 
 fn admit_tenant(context: &Context<'_>, team: &Context<'_>, deny: &Value) -> Result<()> {
     let egress = std::fs::read_to_string(repository()?.join("examples/manifests/network-policy.yaml"))?;
-    team.kube.apply(&deny.to_string())?;
+    team.kube.apply(deny)?;
     team.kube.apply(&egress.replace("platform", context.kube.namespace()))?;
     patch_spec(context, json!({"clients": {"namespaces": [team.kube.namespace()]}}))?;
 

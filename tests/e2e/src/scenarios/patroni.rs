@@ -1,20 +1,15 @@
 //! The manifest of the guide to Patroni: three PostgreSQL pods with injected client sidecars.
 
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::examples::apply_example;
+use super::examples::start_demo_cluster;
 use crate::context::Context;
-use crate::environment::repository;
-use crate::fixture::{CLUSTERS, READY_TIMEOUT};
 use crate::kube::Kubectl;
 use crate::page::Page;
 use crate::poll::{self, seconds};
-use crate::process;
 
 /// The guide's connection string.
 const PRIMARY: &str = "host=postgres-0.postgres,postgres-1.postgres,postgres-2.postgres target_session_attrs=primary";
@@ -45,20 +40,8 @@ pub(super) fn patroni(context: &Context<'_>) -> Result<()> {
 }
 
 fn deploy(context: &Context<'_>) -> Result<()> {
-    let kube = &context.kube;
-    let mut build = Command::new(repository()?.join("tests/e2e/patroni.sh"));
-    let archive = process::run(&mut build, None).context("build the image")?;
-    context.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
-
-    kube.run(&[
-        "label",
-        "--overwrite",
-        "namespace",
-        kube.namespace(),
-        "pod-security.kubernetes.io/enforce=restricted",
-    ])?;
-    apply_example(context, "quickstart-cluster.yaml")?;
-    kube.wait_condition((CLUSTERS, "demo"), "Ready", "True", READY_TIMEOUT)?;
+    context.installation.load_image("patroni.sh")?;
+    start_demo_cluster(context)?;
 
     let output = Page::read("docs/guides/patroni.md")?.run(context, "Run it on Kubernetes")?;
     ensure!(output.contains("Leader"), "the page's commands print {output}");

@@ -12,7 +12,7 @@ use crate::{poll, process};
 const USER: u32 = 1_000_680_000;
 
 pub(super) fn assigned_user(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
+    context.kube.apply(&manifests::single_member(CLUSTER))?;
     wait_ready(context)?;
     clients::put(context, &format!("{CLUSTER}-0"))?;
 
@@ -67,16 +67,11 @@ pub(super) fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let working = manifests::cluster(CLUSTER, context.installation.image());
     let mut failing = working.clone();
     failing["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["/coterie", "no-such-command"]);
-    kube.apply(&manifests::partition_group(manifests::PARTITION_GROUP, CLUSTER).to_string())?;
-    kube.apply(&failing.to_string())?;
+    kube.apply(&manifests::partition_group(manifests::PARTITION_GROUP, CLUSTER))?;
+    kube.apply(&failing)?;
     kube.wait_condition((CLUSTERS, CLUSTER), "Available", "True", READY_TIMEOUT)?;
     kube.wait_condition((CLUSTERS, CLUSTER), "EvictionsBlocked", "False", READY_TIMEOUT)?;
 
-    let evict = |pod: &str| {
-        let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", kube.namespace());
-        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
-        process::run(&mut kube.command(&["create", "--raw", &path, "-f", "-"]), Some(&eviction.to_string()))
-    };
     let pods = [0, 1, 2].map(|index| format!("{CLUSTER}-{index}"));
     // A finalizer keeps the evicted pod from being replaced.
     let set_finalizers = |names: &[&str]| {
@@ -85,7 +80,7 @@ pub(super) fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let evict_one_of_all = || {
         let refused = poll::until("an eviction", READY_TIMEOUT, || {
             let refused: Vec<&String> = std::thread::scope(|scope| {
-                let requests = pods.each_ref().map(|pod| scope.spawn(move || evict(pod).is_err().then_some(pod)));
+                let requests = pods.each_ref().map(|pod| scope.spawn(move || kube.evict(pod).is_err().then_some(pod)));
                 requests.into_iter().filter_map(|request| request.join().ok()?).collect()
             });
             ensure!(refused.len() < pods.len(), "all are refused");
@@ -96,7 +91,7 @@ pub(super) fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
         let blocked = kube.wait_condition((CLUSTERS, CLUSTER), "EvictionsBlocked", "True", READY_TIMEOUT)?;
         context.step(&blocked["message"].to_string());
         for pod in &refused {
-            let refusal = evict(pod).err().context("a second voter is evicted")?;
+            let refusal = kube.evict(pod).err().context("a second voter is evicted")?;
             ensure!(format!("{refusal:#}").contains("TooManyRequests"), "a drain would give up: {refusal:#}");
             ensure!(blocked["message"].to_string().contains(*pod), "{blocked}");
         }
@@ -107,8 +102,8 @@ pub(super) fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let next = evict_one_of_all();
     set_finalizers(&[])?;
     let next = next?;
-    poll::until("the next eviction, once the first pod is back", READY_TIMEOUT, || evict(next))?;
+    poll::until("the next eviction, once the first pod is back", READY_TIMEOUT, || kube.evict(next))?;
 
-    kube.apply(&working.to_string())?;
+    kube.apply(&working)?;
     wait_ready(context)
 }

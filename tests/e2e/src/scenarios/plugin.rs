@@ -76,7 +76,7 @@ fn ask_as_team(context: &Context<'_>, team: &Context<'_>) -> Result<()> {
     let role = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "team"}, "rules": rules,
     });
-    team.kube.apply(&role.to_string())?;
+    team.kube.apply(&role)?;
     user.write_kubeconfig("team", "--role=team")?;
     user.shows(1, "kubectl coterie status --kubeconfig team", &["no pod with its client sidecar"])?;
 
@@ -165,8 +165,8 @@ fn create_cluster(context: &Context<'_>) -> Result<()> {
     env.push(json!({"name": "DATABASE_URL", "value": format!("{SECRET}-variable")}));
     // A client-side apply copies the manifest into an annotation.
     process::run(&mut kube.command(&["apply", "-f", "-"]), Some(&cluster.to_string()))?;
-    kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "True", READY_TIMEOUT)?;
+    kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER))?;
+    kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
     fixture::wait_ready(context)
 }
 
@@ -258,7 +258,7 @@ fn without_quorum(user: &User<'_>) -> Result<()> {
     user.shows(0, "kubectl coterie logs orders --level warn | grep 'quorum lost'", &["orders-0 WARN"])?;
     user.page_shows(0, "Write a support archive", &["/members/orders-0/status.json"])?;
     user.report_has(&[LOST, "coterie_has_quorum 0", "exceeded quota"])?;
-    kube.apply(&manifests::partition_group_in_memory("cache", CLUSTER).to_string())?;
+    kube.apply(&manifests::partition_group_in_memory("cache", CLUSTER))?;
     user.shows(1, "kubectl coterie hibernate orders", &["(cache)", "--force"])?;
     user.shows(0, "kubectl coterie hibernate orders --force", &["is hibernated"])?;
     user.shows(1, "kubectl coterie resume orders --timeout 2s", &["after 2s"])?;

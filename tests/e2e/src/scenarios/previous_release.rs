@@ -4,11 +4,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use coterie_workloads::real::Clients;
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
-use super::histories::{check_histories, with_clients};
+use super::histories::{Workload, with_clients};
 use super::upgrade::{field, wait_upgraded};
 use crate::context::Context;
 use crate::environment::repository;
@@ -43,10 +41,10 @@ fn start_previous_release<'a>(context: &'a Context<'a>) -> Result<Fixture<'a>> {
     for name in OTHERS {
         let mut cluster = manifests::sidecars_alone(name);
         cluster["spec"] = json!({"replicas": 1, "managementVoters": 1, "storage": {"size": "1Gi"}});
-        context.kube.apply(&cluster.to_string())?;
+        context.kube.apply(&cluster)?;
     }
     for name in OTHERS {
-        context.kube.wait_condition((CLUSTERS, name), "Ready", "True", READY_TIMEOUT)?;
+        context.kube.wait_ready(CLUSTERS, name)?;
     }
     context.step(&format!("the previous release runs three Clusters with {image}"));
     Fixture::applied(context)
@@ -60,21 +58,14 @@ fn build() -> Result<PathBuf> {
     Ok(PathBuf::from(output.trim()))
 }
 
-fn upgrade_and_go_back(
-    context: &Context<'_>,
-    fixture: &Fixture<'_>,
-    runtime: &Runtime,
-    clients: &Clients,
-) -> Result<()> {
+fn upgrade_and_go_back(context: &Context<'_>, fixture: &Fixture<'_>, workload: &Workload<'_>) -> Result<()> {
     let page = Page::read("docs/operations/upgrade.md")?;
     let (old, new) = (sidecar_image(&context.kube.get("pod", &fixture.pods()?[0].name)?), context.installation.image());
     let step = |what: &str| {
-        clients.history().note("all", what);
-        context.step(what);
-        runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after this step: {what}"))
+        workload.note(what);
+        workload.wait_for_writes(&format!("after this step: {what}"))
     };
-    step("clients write through every member")?;
-    let writers = runtime.block_on(async { clients.start_writers() })?;
+    let writers = workload.runtime.block_on(async { workload.clients.start_writers() })?;
 
     let before = fixture.pods()?;
     patch_spec(context, json!({"paused": true}))?;
@@ -115,8 +106,8 @@ fn upgrade_and_go_back(
     let version = wait_raised(context, CLUSTER)?;
     fixture.wait_complete(0)?;
     step(&format!("it is upgraded again, and has machine version {version}"))?;
-    context.measured(runtime.block_on(writers.finish())?.to_string());
-    check_histories(context, runtime, clients)
+    context.measured(workload.runtime.block_on(writers.finish())?.to_string());
+    Ok(())
 }
 
 /// Waits until a Cluster is Ready and all its members run this image. Returns its machine version.

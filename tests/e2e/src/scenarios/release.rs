@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS};
+use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, patch_spec};
 use crate::manifests::CLUSTER;
 use crate::poll::{self, seconds};
 
@@ -41,7 +41,7 @@ pub(super) fn helm_upgrade_and_uninstall_keep_crds(context: &Context<'_>) -> Res
     context.step("helm uninstall kept CRDs, resources and pods; the group keeps working");
 
     context.installation.install(&[])?;
-    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"sidecar": {"logLevel": LOG_LEVEL}}}))?;
+    patch_spec(context, json!({"sidecar": {"logLevel": LOG_LEVEL}}))?;
     poll::until("the new operator to roll out a change", seconds(180), || {
         let pods = context.kube.list("pods", &format!("coterie.dev/cluster={CLUSTER}"))?;
         let outdated = pods.iter().filter(|pod| !pod["spec"]["initContainers"].to_string().contains(LOG_LEVEL)).count();

@@ -13,7 +13,7 @@ use crate::poll::{self, seconds};
 const HEALTH_PORT: u16 = 7302;
 
 pub(super) fn events_name_each_leader(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
+    context.kube.apply(&sidecars_alone(CLUSTER))?;
     let mut former = Value::Null;
     for _ in 0..3 {
         if let Some(leader) = former["leader"].as_str() {
@@ -34,7 +34,7 @@ pub(super) fn events_name_each_leader(context: &Context<'_>) -> Result<()> {
 }
 
 pub(super) fn quorum_loss_is_reported(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
+    context.kube.apply(&sidecars_alone(CLUSTER))?;
     wait_ready(context)?;
     let health = Api::at(&context.kube, "orders-2", HEALTH_PORT)?;
     let shows = |metric: &str, line: &str| {
@@ -63,12 +63,12 @@ pub(super) fn quorum_loss_is_reported(context: &Context<'_>) -> Result<()> {
 pub(super) fn placement_warnings(context: &Context<'_>) -> Result<()> {
     let limits = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "cpu"},
         "spec": {"limits": [{"type": "Container", "default": {"cpu": "500m"}}]}});
-    context.kube.apply(&limits.to_string())?;
+    context.kube.apply(&limits)?;
     let mut object = sidecars_alone(CLUSTER);
     object["spec"]["template"] = json!({"spec": {"nodeSelector": {"kubernetes.io/os": "linux"}}});
     let node = operator_node(context)?;
     while_cordoned(context, &format!("kubernetes.io/hostname!={node}"), || {
-        context.kube.apply(&object.to_string())?;
+        context.kube.apply(&object)?;
         wait_ready(context)?;
         wait_reason(context, "Warning", "SidecarCpuLimited").map(drop)
     })?;

@@ -2,13 +2,13 @@
 
 use anyhow::{Context as _, Result, ensure};
 use coterie_workloads::history::History;
-use coterie_workloads::real::Clients;
 use coterie_workloads::restores;
 use serde_json::json;
 use tokio::runtime::Runtime;
 use tonic::transport::Endpoint;
 
 use super::clients;
+use super::histories::Workload;
 use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{self, BACKUPS, CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
@@ -33,7 +33,7 @@ pub(super) fn restore_repeated(context: &Context<'_>) -> Result<()> {
 
         let mut cluster = manifests::single_member(CLUSTER);
         cluster["spec"]["bootstrap"] = json!({"backup": {"name": "saved", "trial": is_trial}});
-        context.kube.apply(&cluster.to_string())?;
+        context.kube.apply(&cluster)?;
         let message = fixture::wait_reason(context, "Restored", "Restored")?;
         ensure!(message.contains(words), "{message}");
 
@@ -57,17 +57,18 @@ fn back_up_and_restore(former: &Context<'_>, context: &Context<'_>, storage: &Ob
     storage.admit(former).and(storage.admit(context))?;
     Fixture::apply(former)?;
     apply_dedicated(former)?;
-    former.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
+    former.kube.wait_ready(PARTITION_GROUPS, DEDICATED)?;
     Api::open(&former.kube, "orders-0")?.request("PUT", ENTRY, Some(&json!("value")))?.ok()?;
 
-    let (runtime, clients) = start_clients(former)?;
-    let started = clients.history().next();
+    let workload = start_clients(former)?;
+    let history = workload.clients.history();
+    let started = history.next();
     former.step(&Page::read("docs/operations/backup-and-recovery.md")?.run(former, "Use object storage")?);
-    let interval = started..clients.history().next();
+    let interval = started..history.next();
     // The restored counters must also exceed those that the backup does not know.
-    wait_for_counters(clients.history())?;
-    super::histories::check_histories(former, &runtime, &clients)?;
-    drop(runtime);
+    wait_for_counters(history)?;
+    workload.check_histories()?;
+    drop(workload.runtime);
     let backup = former.kube.list(BACKUPS, "")?.pop().context("there is no Backup")?;
     former.step(&former.kube.run(&["delete", &format!("{CLUSTERS},persistentvolumeclaims"), "--all"])?);
 
@@ -75,12 +76,12 @@ fn back_up_and_restore(former: &Context<'_>, context: &Context<'_>, storage: &Ob
     let id = context.kube.get(CLUSTERS, CLUSTER)?["status"]["clusterId"].take();
     ensure!(id != backup["status"]["clusterId"], "the restored Cluster has the former ID {id}");
     let endpoint = Endpoint::from_shared(Tunnel::to_sidecar(context, "orders-0")?.endpoint())?;
-    let check = async { restores::check_registers(clients.history(), interval, endpoint.connect_lazy()).await };
+    let check = async { restores::check_registers(history, interval, endpoint.connect_lazy()).await };
     let found = Runtime::new()?.block_on(check)?;
     ensure!(found > 0, "no register has a value");
     context.measured(format!("every register is as it was during the backup, and {found} have a value"));
-    let (_runtime, later) = start_clients(context)?;
-    context.measured(restores::check_counters(clients.history(), later.history())?);
+    let later = start_clients(context)?;
+    context.measured(restores::check_counters(history, later.clients.history())?);
     Ok(())
 }
 
@@ -96,8 +97,8 @@ fn restore(context: &Context<'_>, storage: &ObjectStorage, file: &str) -> Result
     let mut cluster = manifests::cluster(CLUSTER, context.installation.image());
     cluster["spec"]["bootstrap"] =
         json!({"backup": {"storage": {"url": "s3://backups/orders", "credentialsSecret": SECRET}}});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
+    context.kube.apply(&cluster)?;
+    context.kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER))?;
 
     let cut = fixture::wait_reason(context, "Ready", "RestoreFailed")?;
     let events = fixture::events(context, "reason=RestoreFailed")?;
@@ -119,27 +120,22 @@ fn restore(context: &Context<'_>, storage: &ObjectStorage, file: &str) -> Result
     context.kube.run(&["delete", "jobs", "--all"])?;
     context.step(&context.kube.wait_event(("Cluster", CLUSTER), "Restored", READY_TIMEOUT)?);
     Fixture::applied(context)?;
-    context.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(PARTITION_GROUPS, DEDICATED)?;
     api.request("GET", ENTRY, None)?.ok()?;
     ensure!(api.partition_leader(DEDICATED, 1)? == "orders-ledger-0", "the dedicated group is on another pod");
     Ok(())
 }
 
 fn apply_dedicated(context: &Context<'_>) -> Result<()> {
-    let mut group = manifests::partition_group(DEDICATED, CLUSTER);
-    (group["spec"]["replicas"], group["spec"]["dedicated"]) = (json!(1), json!({"members": 1}));
-    context.kube.apply(&group.to_string()).map(drop)
+    context.kube.apply(&manifests::dedicated_group(DEDICATED, json!({"members": 1}))).map(drop)
 }
 
 /// Starts clients in every pod, and waits until they have been given each kind of counter.
-fn start_clients(context: &Context<'_>) -> Result<(Runtime, Clients)> {
-    let open = |pod: String| Ok((pod.clone(), Tunnel::to_sidecar(context, &pod)?.endpoint()));
-    let members = (0..3).map(|index| open(format!("{CLUSTER}-{index}"))).collect::<Result<Vec<_>>>()?;
-    let runtime = Runtime::new()?;
-    let clients = runtime.block_on(async { Clients::start(1, &members) })?;
-    runtime.block_on(clients.wait_for_writes())?;
-    wait_for_counters(clients.history())?;
-    Ok((runtime, clients))
+fn start_clients<'a>(context: &'a Context<'a>) -> Result<Workload<'a>> {
+    let workload = Workload::start(context, (0..3).map(|index| format!("{CLUSTER}-{index}")))?;
+    workload.wait_for_writes("at the beginning")?;
+    wait_for_counters(workload.clients.history())?;
+    Ok(workload)
 }
 
 fn wait_for_counters(history: &History) -> Result<()> {

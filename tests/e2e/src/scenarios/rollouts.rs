@@ -7,13 +7,13 @@ use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::histories::{check_histories, with_clients};
+use super::histories::with_clients;
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, Fixture};
+use crate::fixture::{CLUSTERS, Fixture, patch_spec};
 use crate::kube::Pod;
 use crate::logs::PodLogs;
-use crate::manifests::{CLUSTER, PARTITION_GROUP, partition_group};
+use crate::manifests::CLUSTER;
 use crate::poll::{self, seconds};
 
 /// The timeout for replacing all pods.
@@ -26,13 +26,12 @@ const ROTATING: Duration = seconds(600);
 const KILLS: usize = 10;
 
 pub(super) fn image_rolled_out_under_load(context: &Context<'_>) -> Result<()> {
-    with_clients(context, &Fixture::apply(context)?, |context, fixture, runtime, clients| {
+    with_clients(context, &Fixture::apply(context)?, |context, fixture, workload| {
         let other = context.installation.renamed_image()?;
-        runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
         for (count, image) in [(3, other.as_str()), (5, context.installation.image())] {
             scale(context, fixture, count)?;
             let what = format!("another image over {count} members");
-            clients.history().note("all", &what);
+            workload.note(&what);
             let mut slow_members = SlowMembers::follow(context)?;
             let rollout = roll_out(context, fixture, &json!({"sidecar": {"image": image}}))?;
             poll::until("the logs to explain every move", LOG_TIMEOUT, || rollout.check_moves(slow_members.read()?))?;
@@ -42,54 +41,43 @@ pub(super) fn image_rolled_out_under_load(context: &Context<'_>) -> Result<()> {
                 rollout.moves,
                 slow_members.names
             ));
-            runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after {what}"))?;
+            workload.wait_for_writes(&format!("after {what}"))?;
         }
-        check_histories(context, runtime, clients)
+        Ok(())
     })
 }
 
 pub(super) fn operator_killed_in_rollouts(context: &Context<'_>) -> Result<()> {
-    with_clients(
-        context,
-        &Fixture::with(context, &partition_group(PARTITION_GROUP, CLUSTER))?,
-        |context, fixture, runtime, clients| {
-            runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
-            let (mut kills, mut round) = (0, 0);
-            while kills < KILLS {
-                round += 1;
-                let before = fixture.pods()?;
-                context.kube.patch(
-                    CLUSTERS,
-                    CLUSTER,
-                    &json!({"spec": {"sidecar": {"logLevel": format!("info,round{round}=info")}}}),
-                )?;
-                let mut seen = BTreeSet::new();
-                poll::until("the rollout to end while operators are killed", ROLLOUT_TIMEOUT, || {
-                    let pods = fixture.pods()?;
-                    let state: Vec<_> = pods.iter().map(|pod| (pod.uid.clone(), pod.ready)).collect();
-                    if !seen.contains(&state) && kill_active_operator(context)? {
-                        seen.insert(state);
-                        kills += 1;
-                    }
-                    let is_replaced = |pod: &Pod| pod.ready && before.iter().all(|before| before.uid != pod.uid);
-                    ensure!(pods.len() == before.len() && pods.iter().all(is_replaced), "pods: {pods:?}");
-                    Ok(())
-                })?;
-                context.step(&format!("rollout {round} ended; the operator was killed {kills} times so far"));
-            }
-            fixture.wait_ready()?;
-            context.measured(format!("the operator was killed {kills} times in {round} rollouts"));
-            runtime.block_on(clients.wait_for_writes()).context("at the end")?;
-            check_histories(context, runtime, clients)
-        },
-    )
+    with_clients(context, &Fixture::apply(context)?, |context, fixture, workload| {
+        let (mut kills, mut round) = (0, 0);
+        while kills < KILLS {
+            round += 1;
+            let before = fixture.pods()?;
+            patch_spec(context, json!({"sidecar": {"logLevel": format!("info,round{round}=info")}}))?;
+            let mut seen = BTreeSet::new();
+            poll::until("the rollout to end while operators are killed", ROLLOUT_TIMEOUT, || {
+                let pods = fixture.pods()?;
+                let state: Vec<_> = pods.iter().map(|pod| (pod.uid.clone(), pod.ready)).collect();
+                if !seen.contains(&state) && kill_active_operator(context)? {
+                    seen.insert(state);
+                    kills += 1;
+                }
+                let is_replaced = |pod: &Pod| pod.ready && before.iter().all(|before| before.uid != pod.uid);
+                ensure!(pods.len() == before.len() && pods.iter().all(is_replaced), "pods: {pods:?}");
+                Ok(())
+            })?;
+            context.step(&format!("rollout {round} ended; the operator was killed {kills} times so far"));
+        }
+        fixture.wait_ready()?;
+        context.measured(format!("the operator was killed {kills} times in {round} rollouts"));
+        workload.wait_for_writes("at the end")
+    })
 }
 
 pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::apply(context)?;
-    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": {"security": {"certificateMinutes": 2}}}))?;
-    with_clients(context, &fixture, |context, fixture, runtime, clients| {
-        runtime.block_on(clients.wait_for_writes()).context("at the beginning")?;
+    patch_spec(context, json!({"security": {"certificateMinutes": 2}}))?;
+    with_clients(context, &fixture, |context, fixture, workload| {
         // The current certificates last a week. Restarted sidecars get two-minute certificates at once.
         roll_out(context, fixture, &json!({"sidecar": {"logLevel": "info,rotating=info"}}))?;
         let pods = fixture.pods()?;
@@ -100,7 +88,7 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
             poll::hold_fault(seconds(20));
             let status = context.kube.get(CLUSTERS, CLUSTER)?["status"].take();
             expiries.extend(status["certificatesExpire"].as_str().map(str::to_owned));
-            runtime.block_on(clients.wait_for_writes()).context("while certificates rotate")?;
+            workload.wait_for_writes("while certificates rotate")?;
         }
         ensure!(fixture.pods()? == pods, "pods were replaced or unready: {:?}", fixture.pods()?);
         let after = leaders(context, &pods)?;
@@ -111,7 +99,7 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
         ));
         ensure!(expiries.len() >= 10, "they were renewed {} times only: {expiries:?}", expiries.len());
         ensure!(after == before, "leaders changed: {before:?} became {after:?}");
-        check_histories(context, runtime, clients)
+        Ok(())
     })
 }
 

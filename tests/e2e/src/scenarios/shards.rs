@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use super::languages::{IMAGE, load_image};
-use crate::api::{Api, number};
+use super::languages::IMAGE;
+use crate::api::{Api, items, number};
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, PARTITION_GROUPS, READY_TIMEOUT, container};
+use crate::fixture::{CLUSTERS, PARTITION_GROUPS, container};
 use crate::http::Event;
 use crate::kube::Pod;
 use crate::manifests::{self, CLUSTER, CONTAINER, PARTITION_GROUP};
@@ -29,23 +29,22 @@ type Grant = (u64, u64);
 type Checkpoints = BTreeMap<Grant, BTreeMap<String, u64>>;
 
 pub(super) fn shards_rollout(context: &Context<'_>) -> Result<()> {
-    load_image(context)?;
+    context.installation.load_image("examples.sh")?;
     let mut cluster = manifests::sidecars_alone(CLUSTER);
     // All nodes share this machine's cores. With the defaults, starting pods starve the others until sessions expire.
     cluster["spec"]["sidecar"] = json!({"resources": {"requests": {"cpu": "500m"}}});
     cluster["spec"]["clients"] = json!({"resources": {"requests": {"cpu": "50m"}}, "sessionTimeoutSeconds": 15});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    for resource in [(CLUSTERS, CLUSTER), (PARTITION_GROUPS, PARTITION_GROUP)] {
-        context.kube.wait_condition(resource, "Ready", "True", READY_TIMEOUT)?;
-    }
+    context.kube.apply(&cluster)?;
+    context.kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER))?;
+    context.kube.wait_ready(CLUSTERS, CLUSTER)?;
+    context.kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
     let api = Api::open(&context.kube, &format!("{CLUSTER}-0"))?;
     set_delay(&api, TIMEOUT)?;
     api.request("PATCH", &format!("/v1/groups/{NAME}"), Some(&json!({"config": {"release_timeout_ms": 20_000}})))?
         .ok()?;
     let mut owners = Owners::watch(context, &api)?;
 
-    context.kube.apply(&deployment().to_string())?;
+    context.kube.apply(&deployment())?;
     owners.wait_deployed(&[])?;
     set_delay(&api, Duration::ZERO)?;
     let pods = owners.wait_even(PODS)?;
@@ -163,10 +162,6 @@ fn stale_write(checkpoints: &Checkpoints) -> Option<Grant> {
     checkpoints.iter().zip(checkpoints.iter().skip(1)).find_map(|((grant, writes), (next, next_writes))| {
         (grant.0 == next.0 && writes.values().max() > next_writes.values().min()).then_some(*grant)
     })
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Follows the owners, and prints their counts as they change.

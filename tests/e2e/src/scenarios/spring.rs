@@ -1,21 +1,18 @@
 //! The Spring Boot example, whose scheduled method logs at least ten lines a second while it runs.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::examples::apply_example;
+use super::examples::start_demo_cluster;
 use crate::api::Api;
 use crate::context::Context;
 use crate::environment::repository;
-use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
+use crate::fixture::container;
 use crate::kube::{Kubectl, Pod};
 use crate::logs::PodLogs;
 use crate::poll::{self, seconds};
-use crate::process;
 
 /// The name of the Deployment, and of its group.
 const APPLICATION: &str = "billing";
@@ -64,14 +61,9 @@ pub(super) fn spring_job_runs_in_one_pod(context: &Context<'_>) -> Result<()> {
 }
 
 fn deploy(context: &Context<'_>) -> Result<()> {
-    let root = repository()?;
-    let archive = process::run(&mut Command::new(root.join("tests/e2e/spring.sh")), None).context("build the image")?;
-    context.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
-
-    apply_example(context, "quickstart-cluster.yaml")?;
-    context.kube.wait_condition((CLUSTERS, "demo"), "Ready", "True", READY_TIMEOUT)?;
-    context.step("the Cluster is ready");
-    context.kube.apply(&std::fs::read_to_string(root.join("examples/spring/deployment.yaml"))?).map(drop)
+    context.installation.load_image("spring.sh")?;
+    start_demo_cluster(context)?;
+    context.kube.apply(&std::fs::read_to_string(repository()?.join("examples/spring/deployment.yaml"))?).map(drop)
 }
 
 /// Waits until every replica is a candidate, and the leader runs the method.

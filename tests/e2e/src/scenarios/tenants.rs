@@ -6,9 +6,11 @@ use serde_json::{Value, json};
 use super::{clients, examples};
 use crate::api::Api;
 use crate::context::{Context, LABEL};
-use crate::fixture::{CLUSTERS, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, patch_spec, wait_ready};
+use crate::fixture::{
+    CLUSTERS, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, patch_spec, wait_problem, wait_ready,
+};
 use crate::http::Response;
-use crate::kube::{ExpectedCondition, Kubectl};
+use crate::kube::Kubectl;
 use crate::manifests::{self, CLUSTER, GROUP};
 use crate::page::Page;
 use crate::poll;
@@ -97,16 +99,12 @@ fn workload(context: &Context<'_>, name: &str) -> String {
 }
 
 fn wait_group_ready(context: &Context<'_>, group: &str) -> Result<()> {
-    context.kube.wait_condition((PARTITION_GROUPS, group), "Ready", "True", READY_TIMEOUT).map(drop)
+    context.kube.wait_ready(PARTITION_GROUPS, group)
 }
 
 /// Waits until a condition of a PartitionGroup, and an event, report a problem with this reason.
 fn wait_group_reason(context: &Context<'_>, group: &str, condition: &str, reason: &str) -> Result<()> {
-    let status = if condition == "Ready" { "False" } else { "True" };
-    let expected = ExpectedCondition { condition, status, reason };
-    let message = context.kube.wait_reported(PARTITION_GROUP_KIND, group, expected, READY_TIMEOUT)?;
-    context.step(&format!("  {group}: {condition}={status} {reason}: {message}"));
-    Ok(())
+    wait_problem(context, (PARTITION_GROUP_KIND, group), condition, reason, READY_TIMEOUT).map(drop)
 }
 
 fn patch_group(context: &Context<'_>, group: &str, spec: Value) -> Result<()> {
@@ -121,8 +119,7 @@ pub(super) fn tenants(context: &Context<'_>) -> Result<()> {
 fn with_namespaces(context: &Context<'_>, steps: fn(&Context<'_>, &Kubectl, &Kubectl) -> Result<()>) -> Result<()> {
     let [production, staging] = ["e2e-production", "e2e-staging"].map(|name| context.kube.namespaced(name));
     for kube in [&production, &staging] {
-        let metadata = json!({"name": kube.namespace(), "labels": {LABEL: "tenants"}});
-        kube.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string())?;
+        kube.create_namespace(json!({LABEL: "tenants"}))?;
     }
 
     let result = steps(context, &production, &staging);
@@ -247,7 +244,7 @@ fn quotas(context: &Context<'_>, production: &Caller<'_>, staging: &Caller<'_>) 
         Ok(usage)
     })?;
     wait_group_reason(context, "staging", "Warning", "QuotaFillingUp")?;
-    context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, "shared")?;
     context.step(&format!("  status.usage is {usage}; production writes, and the Cluster is Ready"));
 
     staging.call("DELETE", "/v1/maps/blobs?confirm=blobs", None)?;
@@ -281,7 +278,7 @@ fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
     poll::until("staging to be denied", READY_TIMEOUT, is_denied)?;
     wait_group_ready(context, "staging")?;
     set_windows(Value::Null)?;
-    context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, "shared")?;
 
     patch_group(context, "staging", json!({"clients": null}))?;
     wait_group_reason(context, "staging", "Ready", "InvalidSpec")?;
@@ -301,7 +298,7 @@ pub(super) fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     let apply_group = |name: &str, clients: Value| {
         let mut group = manifests::partition_group(name, CLUSTER);
         group["spec"] = json!({"clusterRef": {"name": CLUSTER}, "type": "Raft", "replicas": 1, "clients": clients});
-        kube.apply(&group.to_string())
+        kube.apply(&group)
     };
     let assert_joins = |pod: &str, expected: &str| {
         let group = poll::until("the application to join", READY_TIMEOUT, || Api::open(kube, pod)?.group(GROUP))?;
@@ -312,7 +309,7 @@ pub(super) fn tenants_added_later(context: &Context<'_>) -> Result<()> {
 
     let mut cluster = manifests::single_member(CLUSTER);
     cluster["spec"]["sidecar"] = json!({"maxMachineVersion": PREVIOUS_RELEASE});
-    kube.apply(&cluster.to_string())?;
+    kube.apply(&cluster)?;
     wait_ready(context)?;
     clients::start(context, &pod("first"))?;
     clients::put(context, "first")?;
@@ -321,7 +318,7 @@ pub(super) fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     context.step("rules are applied at the previous machine version, and a new pod starts");
     apply_group("team", json!([{"namespace": kube.namespace(), "default": true}]))?;
     wait_group_reason(context, "team", "Ready", "DefaultHeld")?;
-    kube.apply(&pod("second").to_string())?;
+    kube.apply(&pod("second"))?;
 
     context.step("the members are upgraded while a pod of the namespace runs");
     patch_spec(context, json!({"sidecar": {"maxMachineVersion": null}}))?;
@@ -351,7 +348,7 @@ fn restore_older_backup(context: &Context<'_>, client: &str) -> Result<()> {
     kube.run(&["delete", "pvc", "--selector=coterie.dev/cluster"])?;
     let mut cluster = manifests::single_member(CLUSTER);
     cluster["spec"]["bootstrap"] = json!({"backup": {"name": "saved"}});
-    kube.apply(&cluster.to_string())?;
+    kube.apply(&cluster)?;
 
     // The sidecar restarts for the new Cluster, which ends a forwarded port.
     let first = poll::until("the client's first answer", 2 * READY_TIMEOUT, || {

@@ -34,7 +34,7 @@ fn upgrade_and_go_back(context: &Context<'_>) -> Result<()> {
         cluster["spec"]["replicas"] = json!(members);
         cluster["spec"]["managementVoters"] = json!(members);
         cluster["spec"]["sidecar"] = json!({"imagePullPolicy": "Never"});
-        context.kube.apply(&cluster.to_string())?;
+        context.kube.apply(&cluster)?;
     }
     wait_upgraded(context, old)?;
     ensure!(create_client(context)? == old, "the client lacks the Cluster's image");
@@ -118,12 +118,10 @@ fn later_pods(context: &Context<'_>) -> Result<Vec<Pod>> {
 /// Creates the client's pod, and returns the image of its sidecar. Only the pod's spec matters, so a scheduling gate
 /// keeps it from running.
 fn create_client(context: &Context<'_>) -> Result<String> {
-    let mut pod = manifests::cluster(CLIENT, context.installation.image())["spec"]["template"].take();
-    pod["apiVersion"] = json!("v1");
-    pod["kind"] = json!("Pod");
-    pod["metadata"] = json!({"name": CLIENT, "labels": {"coterie.dev/inject": "orders"}});
+    let mut pod = manifests::application_pod(CLIENT, context.installation.image());
+    pod["metadata"]["labels"] = json!({"coterie.dev/inject": "orders"});
     pod["spec"]["schedulingGates"] = json!([{"name": "e2e.coterie.dev/never"}]);
-    poll::until("the webhook to admit the client", seconds(30), || context.kube.apply(&pod.to_string()))?;
+    poll::until("the webhook to admit the client", seconds(30), || context.kube.apply(&pod))?;
     let created = context.kube.get("pod", CLIENT)?;
     Ok(created["spec"]["initContainers"][0]["image"].as_str().context("the client has no sidecar")?.to_owned())
 }

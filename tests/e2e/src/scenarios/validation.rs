@@ -19,8 +19,8 @@ pub(super) fn bad_specs_refused(context: &Context<'_>) -> Result<()> {
     for case in invalid_creations() {
         accepted.extend(check(context, &case));
     }
-    context.kube.apply(&sidecars_alone("right").to_string())?;
-    context.kube.apply(&partition_group("right", "right").to_string())?;
+    context.kube.apply(&sidecars_alone("right"))?;
+    context.kube.apply(&partition_group("right", "right"))?;
     for case in invalid_updates() {
         accepted.extend(check(context, &case));
     }

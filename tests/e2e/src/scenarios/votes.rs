@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::{Api, Readers};
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS};
-use crate::kube::ExpectedCondition;
+use crate::fixture::{CLUSTER_KIND, CLUSTERS, wait_problem};
 use crate::manifests::{self, GROUP};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -22,11 +21,9 @@ const ENTRY: &str = "/v1/maps/settings/entries/colour";
 pub(super) fn one_member_becomes_three(context: &Context<'_>) -> Result<()> {
     let mut cluster = manifests::sidecars_alone(SMALL);
     cluster["spec"] = json!({"replicas": 2, "managementVoters": 1, "storage": {"size": "1Gi"}});
-    context.kube.apply(&cluster.to_string()).context("apply the Cluster")?;
+    context.kube.apply(&cluster).context("apply the Cluster")?;
     context.kube.wait_condition((CLUSTERS, SMALL), "Ready", "True", seconds(120))?;
-    let expected = ExpectedCondition { condition: "Warning", status: "True", reason: "SurvivesNoFailure" };
-    let message = context.kube.wait_reported(CLUSTER_KIND, SMALL, expected, seconds(30))?;
-    context.step(&format!("two pods and one voter: the condition says: {message}"));
+    wait_problem(context, (CLUSTER_KIND, SMALL), "Warning", "SurvivesNoFailure", seconds(30))?;
     let first = format!("{SMALL}-0");
     Api::open(&context.kube, &first)?.request("PUT", ENTRY, Some(&json!("blue")))?.ok().context("write")?;
 

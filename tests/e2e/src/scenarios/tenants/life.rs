@@ -26,8 +26,8 @@ pub(in crate::scenarios) fn tenant_life(context: &Context<'_>) -> Result<()> {
 fn beside_a_neighbour(context: &Context<'_>, production: &Kubectl, staging: &Kubectl) -> Result<()> {
     let mut cluster = manifests::single_member("shared");
     cluster["spec"]["clients"] = json!({"namespaces": [production.namespace(), staging.namespace()]});
-    context.kube.apply(&cluster.to_string())?;
-    context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.apply(&cluster)?;
+    context.kube.wait_ready(CLUSTERS, "shared")?;
 
     production.apply(&workload(context, "web"))?;
     let neighbour = Caller::of(context, production, "web")?;
@@ -85,7 +85,7 @@ impl<'a> Tenant<'a> {
             "clients": [{"namespace": self.kube.namespace(), "default": true, "access": "Administer"}],
             "quota": {"memory": "1Mi"},
         });
-        self.context.kube.apply(&group.to_string()).map(drop)
+        self.context.kube.apply(&group).map(drop)
     }
 
     fn stop(&self) -> Result<()> {
@@ -186,16 +186,8 @@ fn restore_orders(pod: &Caller<'_>) -> Result<()> {
 
     let backup = kube.get(BACKUPS, "saved")?;
     let file = format!("/backups/{}", backup["status"]["file"].as_str().context("the Backup names no file")?);
-    let mut spec = manifests::cluster("export", context.installation.image())["spec"]["template"]["spec"].take();
-    spec["restartPolicy"] = json!("Never");
-    spec["volumes"] = json!([{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}]);
-    spec["containers"][0]["volumeMounts"] = json!([{"name": "backups", "mountPath": "/backups"}]);
-    spec["containers"][0]["command"] =
-        json!(["/coterie", "map", "export", "orders", "--partition-group", "staging", "--backup", file]);
-    kube.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "export"}, "spec": spec}).to_string())?;
-    let ended = kube.run(&["wait", "pod/export", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=2m"]);
-    let log = kube.run(&["logs", "export"])?;
-    kube.run(&["delete", "pod/export"]).and(ended).with_context(|| log.clone())?;
+    let export = ["/coterie", "map", "export", "orders", "--partition-group", "staging", "--backup", file.as_str()];
+    let log = crate::scenarios::backups::run_on_backups(context, &export)?;
 
     let lines: String = log.split_inclusive('\n').filter(|line| line.starts_with('{')).collect();
     let import = ["exec", "-i", pod.api.pod(), "-c", "app", "--", "/coterie", "map", "import", "orders"];
