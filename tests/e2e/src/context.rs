@@ -1,9 +1,9 @@
 //! The context of a scenario: its namespace, the Kubernetes cluster and its measurements.
 
 use std::cell::RefCell;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 
 use crate::environment::Environment;
@@ -15,6 +15,8 @@ use crate::progress::Progress;
 
 /// The label of the namespaces that scenarios create.
 pub(crate) const LABEL: &str = "e2e.coterie.dev/scenario";
+/// The timeout for deleting a namespace.
+const NAMESPACE_TIMEOUT: Duration = seconds(120);
 
 /// The context of one scenario.
 pub(crate) struct Context<'a> {
@@ -76,12 +78,11 @@ impl<'a> Context<'a> {
         }
         let emptied = self.empty().context("empty the namespace");
         self.kube.run(&["delete", "namespace", self.kube.namespace(), "--wait=false"])?;
-        // Wait, so that the next scenario has the CPUs to itself.
-        let gone = self.environment.kubectl().wait_gone("namespace", self.kube.namespace(), seconds(120));
-        if gone.is_err() {
+        // An empty namespace takes Kubernetes another 5 s, and disturbs no scenario. See `wait_namespaces_gone`.
+        if emptied.is_err() && self.kube.wait_gone("namespace", self.kube.namespace(), NAMESPACE_TIMEOUT).is_err() {
             self.drop_finalizers();
         }
-        emptied.and(gone)
+        emptied
     }
 
     /// Deletes the namespace's workloads and claims. If it still had any, the namespace controller would repeatedly
@@ -104,4 +105,16 @@ impl<'a> Context<'a> {
             let _ = self.kube.patch(PARTITION_GROUPS, name, &json!({"metadata": {"finalizers": null}}));
         }
     }
+}
+
+/// Waits until the namespaces that the scenarios have deleted are gone.
+pub(crate) fn wait_namespaces_gone(environment: &Environment) -> Result<()> {
+    poll::until("the deleted namespaces to be gone", NAMESPACE_TIMEOUT, || {
+        for namespace in environment.kubectl().list("namespaces", LABEL)? {
+            if namespace["status"]["phase"] == "Terminating" {
+                bail!("{} has the status {}", namespace["metadata"]["name"], namespace["status"]);
+            }
+        }
+        Ok(())
+    })
 }

@@ -133,10 +133,11 @@ fn run(mut scenarios: Vec<&'static Scenario>, options: &RunOptions) -> Result<bo
     let environment = Environment::start(options.keep).context("find or start a Kubernetes")?;
     println!("Kubernetes: {} ({:.0} s)", environment.describe(), started.elapsed().as_secs_f64());
     let rows = prepare_and_run(&environment, &scenarios, options, progress);
+    let cleaned = context::wait_namespaces_gone(&environment);
     let stopped = environment.stop().context("stop the Kubernetes");
     let rows = rows?;
     report::table(&rows, started.elapsed());
-    stopped?;
+    cleaned.and(stopped)?;
     Ok(!rows.is_empty() && rows.iter().all(|row| !matches!(row.outcome, Outcome::Failed(_))))
 }
 
