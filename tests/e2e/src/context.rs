@@ -10,6 +10,7 @@ use crate::environment::Environment;
 use crate::fixture::{CLUSTERS, PARTITION_GROUPS};
 use crate::install::Installation;
 use crate::kube::Kubectl;
+use crate::output;
 use crate::poll::{self, seconds};
 use crate::progress::Progress;
 
@@ -56,7 +57,7 @@ impl<'a> Context<'a> {
 
     /// Prints a step with the time since the scenario started.
     pub(crate) fn step(&self, what: &str) {
-        println!("  [{:6.1} s] {what}", self.started.elapsed().as_secs_f64());
+        output::print(&format!("  [{:6.1} s] {what}", self.started.elapsed().as_secs_f64()));
     }
 
     /// Prints a measurement, and records it for the final table.

@@ -2,6 +2,7 @@
 
 use crate::install::Installation;
 use crate::kube::Kubectl;
+use crate::output;
 
 /// The last lines of each container's log.
 const LOG_LINES: &str = "--tail=60";
@@ -28,7 +29,7 @@ pub(crate) fn print(kube: &Kubectl, installation: &Installation<'_>) {
 fn show(kube: &Kubectl, args: &[&str]) {
     match kube.run(args) {
         Ok(text) if text.trim().is_empty() => {}
-        Ok(text) => println!("--- kubectl {}\n{}", args.join(" "), text.trim_end()),
+        Ok(text) => output::print(&format!("--- kubectl {}\n{}", args.join(" "), text.trim_end())),
         // Usually there is no previous container.
         Err(_) => {}
     }

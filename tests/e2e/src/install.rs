@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
@@ -120,6 +121,10 @@ impl<'a> Installation<'a> {
 
     /// Installs the chart unless the release is deployed.
     pub(crate) fn ensure(&self) -> Result<()> {
+        // Scenarios that start together must not all install it.
+        static INSTALLING: Mutex<()> = Mutex::new(());
+        let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+
         if self.status().is_ok_and(|status| status["info"]["status"] == "deployed") {
             Ok(())
         } else {
@@ -152,6 +157,10 @@ impl<'a> Installation<'a> {
 
 /// Runs a script that prints the path of an image's archive, and loads that onto the nodes.
 fn build_and_load(environment: &Environment, script: &mut Command) -> Result<()> {
+    // The scripts share sources and directories, and one build keeps the CPUs busy.
+    static BUILDING: Mutex<()> = Mutex::new(());
+    let _building = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
+
     let archive = process::run(script, None).context("build the image")?;
     environment.load(Path::new(archive.trim())).context("load the image onto the nodes")
 }

@@ -1,11 +1,19 @@
 //! Polling for conditions. Scenarios sleep only to let a fault last.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// The interval between two checks.
-const INTERVAL: Duration = Duration::from_millis(100);
+thread_local! {
+    /// The interval between two checks.
+    static INTERVAL: Cell<Duration> = const { Cell::new(Duration::from_millis(100)) };
+}
+
+/// Sets the interval between two checks of this thread.
+pub(crate) fn set_interval(interval: Duration) {
+    INTERVAL.set(interval);
+}
 
 /// Calls `check` until it succeeds. After `timeout`, fails with `what` and the last error.
 pub(crate) fn until<T>(what: &str, timeout: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
@@ -18,7 +26,7 @@ pub(crate) fn until<T>(what: &str, timeout: Duration, mut check: impl FnMut() ->
         if started.elapsed() >= timeout {
             bail!("timed out after {:.0} s waiting for {what}; last error: {reason:#}", timeout.as_secs_f64());
         }
-        std::thread::sleep(INTERVAL); // waits for a condition
+        std::thread::sleep(INTERVAL.get()); // waits for a condition
     }
 }
 

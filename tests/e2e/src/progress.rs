@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 pub(crate) type Permission = (String, String);
 
 /// The content of the file of `--resume`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Progress {
     /// The names of the scenarios that have passed.
     pub(crate) passed: BTreeSet<String>,

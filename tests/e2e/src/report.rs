@@ -36,10 +36,11 @@ pub(crate) struct Row {
 
 /// Prints every scenario with its expected time.
 pub(crate) fn list() {
-    println!("{:<40} {:<5} {:>8}  summary", "scenario", "set", "expected");
+    println!("{:<40} {:<5} {:<6} {:>8}  summary", "scenario", "set", "runs", "expected");
     for scenario in SCENARIOS {
         let set = if scenario.core { "core" } else { "all" };
-        println!("{:<40} {set:<5} {:>6} s  {}", scenario.name, scenario.expected_s, scenario.summary);
+        let runs = if scenario.shared { "shared" } else { "alone" };
+        println!("{:<40} {set:<5} {runs:<6} {:>6} s  {}", scenario.name, scenario.expected_s, scenario.summary);
     }
     let sum = |core: bool| SCENARIOS.iter().filter(|s| s.core || !core).map(|s| s.expected_s).sum::<u64>();
     println!("core: {} s, all: {} s", sum(true), sum(false));

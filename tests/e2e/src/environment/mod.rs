@@ -30,8 +30,8 @@ use watchdog::Watchdog;
 const NODES: usize = 3;
 /// The data directory of a sidecar.
 const DATA: &str = "/var/lib/coterie";
-/// The number of free volumes that a scenario may use.
-const VOLUMES_MIN: usize = 9;
+/// The number of free volumes at the start of a scenario. It may use nine, and so may each one that runs beside it.
+const VOLUMES_MIN: usize = 9 * crate::JOBS_MAX as usize;
 
 /// A running Kubernetes cluster.
 pub(crate) struct Environment {

@@ -12,6 +12,8 @@ pub(crate) struct Scenario {
     pub(crate) summary: &'static str,
     /// Whether `make e2e` runs it.
     pub(crate) core: bool,
+    /// Whether it may run beside other shared scenarios.
+    pub(crate) shared: bool,
     /// The expected duration on two cores, in seconds.
     pub(crate) expected_s: u64,
     pub(crate) needs: Needs,
@@ -26,12 +28,17 @@ impl Scenario {
         needs: Needs,
         summary: &'static str,
     ) -> Self {
-        Self { name, summary, core: false, expected_s, needs, run }
+        Self { name, summary, core: false, shared: false, expected_s, needs, run }
     }
 
     /// Adds the scenario to the core set.
     pub(super) const fn core(self) -> Self {
         Self { core: true, ..self }
+    }
+
+    /// Lets the scenario run beside others. docs/design/testing.md says which scenarios may.
+    pub(super) const fn shared(self) -> Self {
+        Self { shared: true, ..self }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::api::{Api, items};
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT, container};
 use crate::manifests::{CLUSTER, GROUP, partition_group_in_memory, sidecars_alone};
+use crate::output;
 use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
@@ -171,9 +172,9 @@ fn query_dashboard(context: &Context<'_>, prometheus: &Prometheus) -> Result<()>
             ensure!(answer.iter().any(|(_, value)| value.is_finite()), "the answer is {answer:?}");
             Ok(answer)
         })?;
-        println!("--- {title}\n{query}");
+        output::print(&format!("--- {title}\n{query}"));
         for (labels, value) in answer {
-            println!("    {labels} {value}");
+            output::print(&format!("    {labels} {value}"));
         }
     }
     context.measured(format!("all {} queries of the dashboard have data", queries.len()));

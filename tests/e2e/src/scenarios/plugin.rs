@@ -108,7 +108,7 @@ impl<'a> User<'a> {
     fn shows(&self, status: i32, lines: &str, words: &[&str]) -> Result<()> {
         let output = process::output(&mut self.shell(&format!("exec 2>&1\n{lines}")), None)?;
         let text = String::from_utf8_lossy(&output.stdout);
-        println!("$ {}\n{text}[{}]\n", lines.trim().replace('\n', "\n  "), output.status);
+        crate::output::print(&format!("$ {}\n{text}[{}]\n", lines.trim().replace('\n', "\n  "), output.status));
         ensure!(output.status.code() == Some(status), "`{lines}` ended with {}", output.status);
         ensure_shows(&text, words)
     }

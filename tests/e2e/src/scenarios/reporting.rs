@@ -8,6 +8,7 @@ use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, ELECTION_TIMEOUT, Fixture, READY_TIMEOUT, events, patch_spec, wait_ready, wait_reason};
 use crate::manifests::{CLUSTER, sidecars_alone};
+use crate::output;
 use crate::poll::{self, seconds};
 
 const HEALTH_PORT: u16 = 7302;
@@ -84,7 +85,7 @@ pub(super) fn one_bad_night(context: &Context<'_>) -> Result<()> {
         || fixture.pods()?.into_iter().find(|pod| pod.ready && pod.node != spared).context("no other node has a pod");
     let show = |title: &str| {
         context.step(title);
-        context.kube.run(&["get", "coterie", "-o", "wide"]).map(|table| println!("{table}"))
+        context.kube.run(&["get", "coterie", "-o", "wide"]).map(|table| output::print(&table))
     };
     let lose_node = |title: &str, phase: &str| {
         let node = victim()?.node;
@@ -109,11 +110,11 @@ pub(super) fn one_bad_night(context: &Context<'_>) -> Result<()> {
     fixture.wait_ready()?;
     show("the node is back, and the image is corrected")?;
 
-    println!("--- events\n{}", context.kube.run(&["events", &format!("--for={CLUSTERS}/{CLUSTER}")])?);
+    output::print(&format!("--- events\n{}", context.kube.run(&["events", &format!("--for={CLUSTERS}/{CLUSTER}")])?));
     let operator = operator_log(context)?.join("\n");
     let sidecar = context.kube.run(&["logs", &witness, "-c", "coterie"])?;
     let sidecar = sidecar.lines().map(readable).collect::<Vec<_>>().join("\n");
-    println!("--- log of the operator\n{operator}\n\n--- log of the sidecar of {witness}\n{sidecar}");
+    output::print(&format!("--- log of the operator\n{operator}\n\n--- log of the sidecar of {witness}\n{sidecar}"));
     for line in ["is down", "no-such-tag", "Available=False", "Ready=True"] {
         ensure!(operator.contains(line), "the operator's log lacks `{line}`");
     }

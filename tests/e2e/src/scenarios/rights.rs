@@ -6,12 +6,11 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::context::Context;
-use crate::environment::Environment;
 use crate::progress::Permission;
 
 /// Must run after all other scenarios, whose requests it reads from the audit log.
 pub(super) fn rights_are_needed(context: &Context<'_>) -> Result<()> {
-    let (mut used, denied) = used_and_denied(context.environment)?;
+    let (mut used, denied) = used_and_denied(&context.environment.audit_log()?);
     ensure!(!used.is_empty(), "the audit log has no request of the operator");
     ensure!(denied.is_empty(), "the operator was denied these permissions: {denied:?}");
 
@@ -37,9 +36,9 @@ pub(super) fn rights_are_needed(context: &Context<'_>) -> Result<()> {
 }
 
 /// Returns the permissions that the operator has used, and those that it was always denied.
-pub(crate) fn used_and_denied(environment: &Environment) -> Result<(BTreeSet<Permission>, BTreeSet<Permission>)> {
+pub(crate) fn used_and_denied(audit_log: &str) -> (BTreeSet<Permission>, BTreeSet<Permission>) {
     let (mut used, mut denied) = (BTreeSet::new(), BTreeSet::new());
-    for request in environment.audit_log()?.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+    for request in audit_log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
         // Admission control also responds with 403, to requests that the operator has the permission for.
         if request["responseStatus"]["code"] != 403 {
             used.extend(rights(&request));
@@ -48,7 +47,7 @@ pub(crate) fn used_and_denied(environment: &Environment) -> Result<(BTreeSet<Per
         }
     }
     denied.retain(|permission| !used.contains(permission));
-    Ok((used, denied))
+    (used, denied)
 }
 
 /// Returns the permissions that an audited request needed.

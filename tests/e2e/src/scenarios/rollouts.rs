@@ -78,8 +78,10 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
     let fixture = Fixture::apply(context)?;
     patch_spec(context, json!({"security": {"certificateMinutes": 2}}))?;
     with_clients(context, &fixture, |context, fixture, workload| {
+        // With this request, the pods of other scenarios cannot starve a leader and cause an election.
+        let sidecar = json!({"logLevel": "info,rotating=info", "resources": {"requests": {"cpu": "500m"}}});
         // The current certificates last a week. Restarted sidecars get two-minute certificates at once.
-        roll_out(context, fixture, &json!({"sidecar": {"logLevel": "info,rotating=info"}}))?;
+        roll_out(context, fixture, &json!({"sidecar": sidecar}))?;
         let pods = fixture.pods()?;
         let before = leaders(context, &pods)?;
         let mut expiries = BTreeSet::new();

@@ -112,12 +112,17 @@ fn patch_group(context: &Context<'_>, group: &str, spec: Value) -> Result<()> {
 }
 
 pub(super) fn tenants(context: &Context<'_>) -> Result<()> {
-    with_namespaces(context, share_a_cluster)
+    with_namespaces(context, "e2e", share_a_cluster)
 }
 
-/// Runs `steps` with the namespaces of production and staging.
-fn with_namespaces(context: &Context<'_>, steps: fn(&Context<'_>, &Kubectl, &Kubectl) -> Result<()>) -> Result<()> {
-    let [production, staging] = ["e2e-production", "e2e-staging"].map(|name| context.kube.namespaced(name));
+/// Runs `steps` with the namespaces of production and staging. Each scenario has its own prefix for their names.
+fn with_namespaces(
+    context: &Context<'_>,
+    prefix: &str,
+    steps: fn(&Context<'_>, &Kubectl, &Kubectl) -> Result<()>,
+) -> Result<()> {
+    let [production, staging] =
+        ["production", "staging"].map(|name| context.kube.namespaced(&format!("{prefix}-{name}")));
     for kube in [&production, &staging] {
         kube.create_namespace(json!({LABEL: "tenants"}))?;
     }

@@ -20,7 +20,7 @@ const SETTING: &str = "/v1/maps/settings/entries/database";
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(in crate::scenarios) fn tenant_life(context: &Context<'_>) -> Result<()> {
-    with_namespaces(context, beside_a_neighbour)
+    with_namespaces(context, "e2e-life", beside_a_neighbour)
 }
 
 fn beside_a_neighbour(context: &Context<'_>, production: &Kubectl, staging: &Kubectl) -> Result<()> {
