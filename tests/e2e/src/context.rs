@@ -1,20 +1,23 @@
 //! The context of a scenario: its namespace, the Kubernetes cluster and its measurements.
 
 use std::cell::RefCell;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 
 use crate::environment::Environment;
 use crate::fixture::{CLUSTERS, PARTITION_GROUPS};
 use crate::install::Installation;
 use crate::kube::Kubectl;
+use crate::output;
 use crate::poll::{self, seconds};
 use crate::progress::Progress;
 
 /// The label of the namespaces that scenarios create.
 pub(crate) const LABEL: &str = "e2e.coterie.dev/scenario";
+/// The timeout for deleting a namespace.
+const NAMESPACE_TIMEOUT: Duration = seconds(120);
 
 /// The context of one scenario.
 pub(crate) struct Context<'a> {
@@ -40,11 +43,7 @@ impl<'a> Context<'a> {
         let kube = environment.kubectl().namespaced(&namespace);
         kube.run(&["delete", "namespace", &namespace, "--ignore-not-found", "--timeout=60s"])
             .context("remove an earlier namespace")?;
-        let labels = json!({LABEL: scenario, "pod-security.kubernetes.io/enforce": "restricted"});
-        kube.apply(
-            &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": labels}})
-                .to_string(),
-        )?;
+        kube.create_namespace(json!({LABEL: scenario, "pod-security.kubernetes.io/enforce": "restricted"}))?;
         environment.ensure_volumes().context("create volumes")?;
         Ok(Self {
             environment,
@@ -58,7 +57,7 @@ impl<'a> Context<'a> {
 
     /// Prints a step with the time since the scenario started.
     pub(crate) fn step(&self, what: &str) {
-        println!("  [{:6.1} s] {what}", self.started.elapsed().as_secs_f64());
+        output::print(&format!("  [{:6.1} s] {what}", self.started.elapsed().as_secs_f64()));
     }
 
     /// Prints a measurement, and records it for the final table.
@@ -80,12 +79,11 @@ impl<'a> Context<'a> {
         }
         let emptied = self.empty().context("empty the namespace");
         self.kube.run(&["delete", "namespace", self.kube.namespace(), "--wait=false"])?;
-        // Wait, so that the next scenario has the CPUs to itself.
-        let gone = self.environment.kubectl().wait_gone("namespace", self.kube.namespace(), seconds(120));
-        if gone.is_err() {
+        // An empty namespace takes Kubernetes another 5 s, and disturbs no scenario. See `wait_namespaces_gone`.
+        if emptied.is_err() && self.kube.wait_gone("namespace", self.kube.namespace(), NAMESPACE_TIMEOUT).is_err() {
             self.drop_finalizers();
         }
-        emptied.and(gone)
+        emptied
     }
 
     /// Deletes the namespace's workloads and claims. If it still had any, the namespace controller would repeatedly
@@ -97,11 +95,7 @@ impl<'a> Context<'a> {
         // One request, because kubectl would delete thousands of pods one by one.
         let clients = format!("/api/v1/namespaces/{}/pods?labelSelector=coterie.dev/inject", self.kube.namespace());
         poll::until("the client pods to be deleted", seconds(300), || self.kube.run(&["delete", "--raw", &clients]))?;
-        poll::until("every pod to be gone", seconds(60), || {
-            let pods = self.kube.pods("")?;
-            ensure!(pods.is_empty(), "there are still {pods:?}");
-            Ok(())
-        })?;
+        self.kube.wait_pod_count("", 0, seconds(60))?;
         delete("persistentvolumeclaims").map(drop)
     }
 
@@ -112,4 +106,16 @@ impl<'a> Context<'a> {
             let _ = self.kube.patch(PARTITION_GROUPS, name, &json!({"metadata": {"finalizers": null}}));
         }
     }
+}
+
+/// Waits until the namespaces that the scenarios have deleted are gone.
+pub(crate) fn wait_namespaces_gone(environment: &Environment) -> Result<()> {
+    poll::until("the deleted namespaces to be gone", NAMESPACE_TIMEOUT, || {
+        for namespace in environment.kubectl().list("namespaces", LABEL)? {
+            if namespace["status"]["phase"] == "Terminating" {
+                bail!("{} has the status {}", namespace["metadata"]["name"], namespace["status"]);
+            }
+        }
+        Ok(())
+    })
 }

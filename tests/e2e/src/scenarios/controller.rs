@@ -3,8 +3,6 @@
 mod history;
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -12,29 +10,16 @@ use anyhow::{Context as _, Result, bail, ensure};
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::entry::{Needs, Scenario, scenario};
-use super::examples::apply_example;
+use super::examples::start_demo_cluster;
 use crate::api::Api;
 use crate::context::Context;
-use crate::environment::repository;
-use crate::fixture::{CLUSTERS, READY_TIMEOUT, container};
+use crate::fixture::container;
 use crate::kube::{Kubectl, Pod};
 use crate::logs::PodLogs;
 use crate::manifests::CONTAINER;
 use crate::page::Page;
 use crate::poll::{self, seconds};
-use crate::process;
 use history::History;
-
-/// The expected time includes compiling the Kubernetes libraries with an empty Go cache.
-pub(super) const SHARDED_CONTROLLER: Scenario = scenario(
-    "sharded_controller",
-    false,
-    600,
-    Needs::Nodes,
-    sharded_controller,
-    "three replicas of a controller reconcile 1,000 changing objects through a rollout, a kill and a pause, without overlap",
-);
 
 /// The name of the Deployment, and of its group.
 const APPLICATION: &str = "greeter";
@@ -51,7 +36,8 @@ const RELEASE_TIMEOUT_MS: u64 = 20_000;
 const ENDLESS_WORK_S: u64 = 3_600;
 const TIMEOUT: Duration = seconds(300);
 
-fn sharded_controller(context: &Context<'_>) -> Result<()> {
+/// Its expected time includes compiling the Kubernetes libraries with an empty Go cache.
+pub(super) fn sharded_controller(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     deploy(context)?;
     let mut replicas = Replicas::observe(context)?;
@@ -87,13 +73,8 @@ fn sharded_controller(context: &Context<'_>) -> Result<()> {
 }
 
 fn deploy(context: &Context<'_>) -> Result<()> {
-    let mut build = Command::new(repository()?.join("tests/e2e/controller.sh"));
-    let archive = process::run(&mut build, None).context("build the image")?;
-    context.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
-    context.step("the image is loaded");
-
-    apply_example(context, "quickstart-cluster.yaml")?;
-    context.kube.wait_condition((CLUSTERS, "demo"), "Ready", "True", READY_TIMEOUT)?;
+    context.installation.load_image("controller.sh")?;
+    start_demo_cluster(context)?;
     let output = Page::read("docs/guides/sharded-controller.md")?.run(context, "Run the example")?;
     ensure!(output.contains("Hello, world"), "the page's commands print {output}");
     context.kube.run(&["delete", GREETINGS, "world"]).map(drop)

@@ -12,10 +12,34 @@ pub(crate) struct Scenario {
     pub(crate) summary: &'static str,
     /// Whether `make e2e` runs it.
     pub(crate) core: bool,
+    /// Whether it may run beside other shared scenarios.
+    pub(crate) shared: bool,
     /// The expected duration on two cores, in seconds.
     pub(crate) expected_s: u64,
     pub(crate) needs: Needs,
     pub(crate) run: fn(&Context<'_>) -> Result<()>,
+}
+
+impl Scenario {
+    pub(super) const fn new(
+        name: &'static str,
+        run: fn(&Context<'_>) -> Result<()>,
+        expected_s: u64,
+        needs: Needs,
+        summary: &'static str,
+    ) -> Self {
+        Self { name, summary, core: false, shared: false, expected_s, needs, run }
+    }
+
+    /// Adds the scenario to the core set.
+    pub(super) const fn core(self) -> Self {
+        Self { core: true, ..self }
+    }
+
+    /// Lets the scenario run beside others. docs/design/testing.md says which scenarios may.
+    pub(super) const fn shared(self) -> Self {
+        Self { shared: true, ..self }
+    }
 }
 
 /// What a scenario requires of the Kubernetes cluster.
@@ -29,15 +53,4 @@ pub(crate) enum Needs {
     Local,
     /// Nothing: the scenario installs the operator.
     NoOperator,
-}
-
-pub(super) const fn scenario(
-    name: &'static str,
-    core: bool,
-    expected_s: u64,
-    needs: Needs,
-    run: fn(&Context<'_>) -> Result<()>,
-    summary: &'static str,
-) -> Scenario {
-    Scenario { name, summary, core, expected_s, needs, run }
 }

@@ -4,34 +4,15 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
 use super::clients;
-use super::entry::{Needs, Scenario, scenario};
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, READY_TIMEOUT, patch_spec, wait_ready};
 use crate::manifests::{self, CLUSTER};
 use crate::{poll, process};
 
-pub(super) const ASSIGNED_USER: Scenario = scenario(
-    "assigned_user",
-    false,
-    60,
-    Needs::Operator,
-    assigned_user,
-    "a policy demands an assigned user: a member keeps its data, and a client, a Job and the operator's pod are admitted",
-);
-
-pub(super) const CRASH_LOOP_DRAIN: Scenario = scenario(
-    "crash_loop_drain",
-    false,
-    90,
-    Needs::Operator,
-    crash_loop_drain,
-    "the application fails in every pod: any one pod can be evicted, never a second, and a corrected template rolls out",
-);
-
 const USER: u32 = 1_000_680_000;
 
-fn assigned_user(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
+pub(super) fn assigned_user(context: &Context<'_>) -> Result<()> {
+    context.kube.apply(&manifests::single_member(CLUSTER))?;
     wait_ready(context)?;
     clients::put(context, &format!("{CLUSTER}-0"))?;
 
@@ -81,21 +62,16 @@ fn run_under_policy(context: &Context<'_>) -> Result<()> {
         .map(drop)
 }
 
-fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
+pub(super) fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let kube = &context.kube;
     let working = manifests::cluster(CLUSTER, context.installation.image());
     let mut failing = working.clone();
     failing["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["/coterie", "no-such-command"]);
-    kube.apply(&manifests::partition_group(manifests::PARTITION_GROUP, CLUSTER).to_string())?;
-    kube.apply(&failing.to_string())?;
+    kube.apply(&manifests::partition_group(manifests::PARTITION_GROUP, CLUSTER))?;
+    kube.apply(&failing)?;
     kube.wait_condition((CLUSTERS, CLUSTER), "Available", "True", READY_TIMEOUT)?;
     kube.wait_condition((CLUSTERS, CLUSTER), "EvictionsBlocked", "False", READY_TIMEOUT)?;
 
-    let evict = |pod: &str| {
-        let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", kube.namespace());
-        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
-        process::run(&mut kube.command(&["create", "--raw", &path, "-f", "-"]), Some(&eviction.to_string()))
-    };
     let pods = [0, 1, 2].map(|index| format!("{CLUSTER}-{index}"));
     // A finalizer keeps the evicted pod from being replaced.
     let set_finalizers = |names: &[&str]| {
@@ -104,7 +80,7 @@ fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let evict_one_of_all = || {
         let refused = poll::until("an eviction", READY_TIMEOUT, || {
             let refused: Vec<&String> = std::thread::scope(|scope| {
-                let requests = pods.each_ref().map(|pod| scope.spawn(move || evict(pod).is_err().then_some(pod)));
+                let requests = pods.each_ref().map(|pod| scope.spawn(move || kube.evict(pod).is_err().then_some(pod)));
                 requests.into_iter().filter_map(|request| request.join().ok()?).collect()
             });
             ensure!(refused.len() < pods.len(), "all are refused");
@@ -115,7 +91,7 @@ fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
         let blocked = kube.wait_condition((CLUSTERS, CLUSTER), "EvictionsBlocked", "True", READY_TIMEOUT)?;
         context.step(&blocked["message"].to_string());
         for pod in &refused {
-            let refusal = evict(pod).err().context("a second voter is evicted")?;
+            let refusal = kube.evict(pod).err().context("a second voter is evicted")?;
             ensure!(format!("{refusal:#}").contains("TooManyRequests"), "a drain would give up: {refusal:#}");
             ensure!(blocked["message"].to_string().contains(*pod), "{blocked}");
         }
@@ -126,8 +102,8 @@ fn crash_loop_drain(context: &Context<'_>) -> Result<()> {
     let next = evict_one_of_all();
     set_finalizers(&[])?;
     let next = next?;
-    poll::until("the next eviction, once the first pod is back", READY_TIMEOUT, || evict(next))?;
+    poll::until("the next eviction, once the first pod is back", READY_TIMEOUT, || kube.evict(next))?;
 
-    kube.apply(&working.to_string())?;
+    kube.apply(&working)?;
     wait_ready(context)
 }

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::clients;
-use super::entry::{Needs, Scenario, scenario};
 use super::manual::ensure_shows;
 use crate::context::Context;
 use crate::fixture::{self, ELECTION_TIMEOUT, PARTITION_GROUPS, READY_TIMEOUT};
@@ -19,39 +18,12 @@ use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
 
-pub(super) const KUBECTL_PLUGIN: Scenario = scenario(
-    "kubectl_plugin",
-    false,
-    120,
-    Needs::Operator,
-    kubectl_plugin,
-    "`kubectl coterie` on a Cluster with an API token: healthy, with few permissions, hibernated, and without a quorum",
-);
-
-pub(super) const KUBECTL_PLUGIN_DEAD_NODES: Scenario = scenario(
-    "kubectl_plugin_dead_nodes",
-    false,
-    90,
-    Needs::Nodes,
-    kubectl_plugin_dead_nodes,
-    "two of three nodes lose power: `kubectl coterie status` and `check` say that quorum is lost, until they return",
-);
-
-pub(super) const KUBECTL_PLUGIN_FOR_TEAMS: Scenario = scenario(
-    "kubectl_plugin_for_teams",
-    false,
-    40,
-    Needs::Operator,
-    kubectl_plugin_for_teams,
-    "with rights only on the pods of its own namespace, a team runs `kubectl coterie status` and `leader`",
-);
-
 /// A part of every credential in this scenario.
 const SECRET: &str = "sesame";
 /// What the commands say once two members are gone.
 const LOST: &str = "quorum is lost in system/1, data/1; unreachable: orders-1, orders-2";
 
-fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
+pub(super) fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
     let user = User::new(context)?;
     user.shows(1, "kubectl coterie status", &["has no Cluster"])?;
     create_cluster(context)?;
@@ -61,7 +33,7 @@ fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
     without_quorum(&user)
 }
 
-fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
+pub(super) fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     let user = User::new(context)?;
     create_cluster(context)?;
     let pods = context.kube.pods("")?;
@@ -87,7 +59,7 @@ fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     user.page_shows(0, "Write a support archive", &["/members/orders-0/previous.log"])
 }
 
-fn kubectl_plugin_for_teams(context: &Context<'_>) -> Result<()> {
+pub(super) fn kubectl_plugin_for_teams(context: &Context<'_>) -> Result<()> {
     let team = Context::new(context.installation, "plugin_team", None)?;
     ask_as_team(context, &team).and(team.clean_up())
 }
@@ -104,7 +76,7 @@ fn ask_as_team(context: &Context<'_>, team: &Context<'_>) -> Result<()> {
     let role = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "team"}, "rules": rules,
     });
-    team.kube.apply(&role.to_string())?;
+    team.kube.apply(&role)?;
     user.write_kubeconfig("team", "--role=team")?;
     user.shows(1, "kubectl coterie status --kubeconfig team", &["no pod with its client sidecar"])?;
 
@@ -136,7 +108,7 @@ impl<'a> User<'a> {
     fn shows(&self, status: i32, lines: &str, words: &[&str]) -> Result<()> {
         let output = process::output(&mut self.shell(&format!("exec 2>&1\n{lines}")), None)?;
         let text = String::from_utf8_lossy(&output.stdout);
-        println!("$ {}\n{text}[{}]\n", lines.trim().replace('\n', "\n  "), output.status);
+        crate::output::print(&format!("$ {}\n{text}[{}]\n", lines.trim().replace('\n', "\n  "), output.status));
         ensure!(output.status.code() == Some(status), "`{lines}` ended with {}", output.status);
         ensure_shows(&text, words)
     }
@@ -193,8 +165,8 @@ fn create_cluster(context: &Context<'_>) -> Result<()> {
     env.push(json!({"name": "DATABASE_URL", "value": format!("{SECRET}-variable")}));
     // A client-side apply copies the manifest into an annotation.
     process::run(&mut kube.command(&["apply", "-f", "-"]), Some(&cluster.to_string()))?;
-    kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER).to_string())?;
-    kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "Ready", "True", READY_TIMEOUT)?;
+    kube.apply(&manifests::partition_group(PARTITION_GROUP, CLUSTER))?;
+    kube.wait_ready(PARTITION_GROUPS, PARTITION_GROUP)?;
     fixture::wait_ready(context)
 }
 
@@ -286,7 +258,7 @@ fn without_quorum(user: &User<'_>) -> Result<()> {
     user.shows(0, "kubectl coterie logs orders --level warn | grep 'quorum lost'", &["orders-0 WARN"])?;
     user.page_shows(0, "Write a support archive", &["/members/orders-0/status.json"])?;
     user.report_has(&[LOST, "coterie_has_quorum 0", "exceeded quota"])?;
-    kube.apply(&manifests::partition_group_in_memory("cache", CLUSTER).to_string())?;
+    kube.apply(&manifests::partition_group_in_memory("cache", CLUSTER))?;
     user.shows(1, "kubectl coterie hibernate orders", &["(cache)", "--force"])?;
     user.shows(0, "kubectl coterie hibernate orders --force", &["is hibernated"])?;
     user.shows(1, "kubectl coterie resume orders --timeout 2s", &["after 2s"])?;

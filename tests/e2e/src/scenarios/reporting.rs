@@ -8,12 +8,13 @@ use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{CLUSTERS, ELECTION_TIMEOUT, Fixture, READY_TIMEOUT, events, patch_spec, wait_ready, wait_reason};
 use crate::manifests::{CLUSTER, sidecars_alone};
+use crate::output;
 use crate::poll::{self, seconds};
 
 const HEALTH_PORT: u16 = 7302;
 
 pub(super) fn events_name_each_leader(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
+    context.kube.apply(&sidecars_alone(CLUSTER))?;
     let mut former = Value::Null;
     for _ in 0..3 {
         if let Some(leader) = former["leader"].as_str() {
@@ -34,7 +35,7 @@ pub(super) fn events_name_each_leader(context: &Context<'_>) -> Result<()> {
 }
 
 pub(super) fn quorum_loss_is_reported(context: &Context<'_>) -> Result<()> {
-    context.kube.apply(&sidecars_alone(CLUSTER).to_string())?;
+    context.kube.apply(&sidecars_alone(CLUSTER))?;
     wait_ready(context)?;
     let health = Api::at(&context.kube, "orders-2", HEALTH_PORT)?;
     let shows = |metric: &str, line: &str| {
@@ -63,12 +64,12 @@ pub(super) fn quorum_loss_is_reported(context: &Context<'_>) -> Result<()> {
 pub(super) fn placement_warnings(context: &Context<'_>) -> Result<()> {
     let limits = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "cpu"},
         "spec": {"limits": [{"type": "Container", "default": {"cpu": "500m"}}]}});
-    context.kube.apply(&limits.to_string())?;
+    context.kube.apply(&limits)?;
     let mut object = sidecars_alone(CLUSTER);
     object["spec"]["template"] = json!({"spec": {"nodeSelector": {"kubernetes.io/os": "linux"}}});
     let node = operator_node(context)?;
     while_cordoned(context, &format!("kubernetes.io/hostname!={node}"), || {
-        context.kube.apply(&object.to_string())?;
+        context.kube.apply(&object)?;
         wait_ready(context)?;
         wait_reason(context, "Warning", "SidecarCpuLimited").map(drop)
     })?;
@@ -84,7 +85,7 @@ pub(super) fn one_bad_night(context: &Context<'_>) -> Result<()> {
         || fixture.pods()?.into_iter().find(|pod| pod.ready && pod.node != spared).context("no other node has a pod");
     let show = |title: &str| {
         context.step(title);
-        context.kube.run(&["get", "coterie", "-o", "wide"]).map(|table| println!("{table}"))
+        context.kube.run(&["get", "coterie", "-o", "wide"]).map(|table| output::print(&table))
     };
     let lose_node = |title: &str, phase: &str| {
         let node = victim()?.node;
@@ -109,11 +110,11 @@ pub(super) fn one_bad_night(context: &Context<'_>) -> Result<()> {
     fixture.wait_ready()?;
     show("the node is back, and the image is corrected")?;
 
-    println!("--- events\n{}", context.kube.run(&["events", &format!("--for={CLUSTERS}/{CLUSTER}")])?);
+    output::print(&format!("--- events\n{}", context.kube.run(&["events", &format!("--for={CLUSTERS}/{CLUSTER}")])?));
     let operator = operator_log(context)?.join("\n");
     let sidecar = context.kube.run(&["logs", &witness, "-c", "coterie"])?;
     let sidecar = sidecar.lines().map(readable).collect::<Vec<_>>().join("\n");
-    println!("--- log of the operator\n{operator}\n\n--- log of the sidecar of {witness}\n{sidecar}");
+    output::print(&format!("--- log of the operator\n{operator}\n\n--- log of the sidecar of {witness}\n{sidecar}"));
     for line in ["is down", "no-such-tag", "Available=False", "Ready=True"] {
         ensure!(operator.contains(line), "the operator's log lacks `{line}`");
     }

@@ -3,36 +3,19 @@
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::entry::{Needs, Scenario, scenario};
 use super::{clients, examples};
 use crate::api::Api;
 use crate::context::{Context, LABEL};
-use crate::fixture::{CLUSTERS, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, patch_spec, wait_ready};
+use crate::fixture::{
+    CLUSTERS, PARTITION_GROUP_KIND, PARTITION_GROUPS, READY_TIMEOUT, patch_spec, wait_problem, wait_ready,
+};
 use crate::http::Response;
-use crate::kube::{ExpectedCondition, Kubectl};
+use crate::kube::Kubectl;
 use crate::manifests::{self, CLUSTER, GROUP};
 use crate::page::Page;
 use crate::poll;
 
 pub(super) mod life;
-
-pub(super) const TENANTS: Scenario = scenario(
-    "tenants",
-    false,
-    120,
-    Needs::Operator,
-    tenants,
-    "two namespaces use the same names; each call on the other's is refused and logged, and a full one stops only itself",
-);
-
-pub(super) const TENANTS_ADDED_LATER: Scenario = scenario(
-    "tenants_added_later",
-    false,
-    150,
-    Needs::Operator,
-    tenants_added_later,
-    "a running namespace moves to its own names, and an older backup opens no group",
-);
 
 const ENTRY: &str = "/v1/maps/orders/entries/17";
 const TASKS: &str = "/v1/groups/workers/queues/mail/tasks";
@@ -116,32 +99,32 @@ fn workload(context: &Context<'_>, name: &str) -> String {
 }
 
 fn wait_group_ready(context: &Context<'_>, group: &str) -> Result<()> {
-    context.kube.wait_condition((PARTITION_GROUPS, group), "Ready", "True", READY_TIMEOUT).map(drop)
+    context.kube.wait_ready(PARTITION_GROUPS, group)
 }
 
 /// Waits until a condition of a PartitionGroup, and an event, report a problem with this reason.
 fn wait_group_reason(context: &Context<'_>, group: &str, condition: &str, reason: &str) -> Result<()> {
-    let status = if condition == "Ready" { "False" } else { "True" };
-    let expected = ExpectedCondition { condition, status, reason };
-    let message = context.kube.wait_reported(PARTITION_GROUP_KIND, group, expected, READY_TIMEOUT)?;
-    context.step(&format!("  {group}: {condition}={status} {reason}: {message}"));
-    Ok(())
+    wait_problem(context, (PARTITION_GROUP_KIND, group), condition, reason, READY_TIMEOUT).map(drop)
 }
 
 fn patch_group(context: &Context<'_>, group: &str, spec: Value) -> Result<()> {
     context.kube.patch(PARTITION_GROUPS, group, &json!({"spec": spec}))
 }
 
-fn tenants(context: &Context<'_>) -> Result<()> {
-    with_namespaces(context, share_a_cluster)
+pub(super) fn tenants(context: &Context<'_>) -> Result<()> {
+    with_namespaces(context, "e2e", share_a_cluster)
 }
 
-/// Runs `steps` with the namespaces of production and staging.
-fn with_namespaces(context: &Context<'_>, steps: fn(&Context<'_>, &Kubectl, &Kubectl) -> Result<()>) -> Result<()> {
-    let [production, staging] = ["e2e-production", "e2e-staging"].map(|name| context.kube.namespaced(name));
+/// Runs `steps` with the namespaces of production and staging. Each scenario has its own prefix for their names.
+fn with_namespaces(
+    context: &Context<'_>,
+    prefix: &str,
+    steps: fn(&Context<'_>, &Kubectl, &Kubectl) -> Result<()>,
+) -> Result<()> {
+    let [production, staging] =
+        ["production", "staging"].map(|name| context.kube.namespaced(&format!("{prefix}-{name}")));
     for kube in [&production, &staging] {
-        let metadata = json!({"name": kube.namespace(), "labels": {LABEL: "tenants"}});
-        kube.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string())?;
+        kube.create_namespace(json!({LABEL: "tenants"}))?;
     }
 
     let result = steps(context, &production, &staging);
@@ -266,7 +249,7 @@ fn quotas(context: &Context<'_>, production: &Caller<'_>, staging: &Caller<'_>) 
         Ok(usage)
     })?;
     wait_group_reason(context, "staging", "Warning", "QuotaFillingUp")?;
-    context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, "shared")?;
     context.step(&format!("  status.usage is {usage}; production writes, and the Cluster is Ready"));
 
     staging.call("DELETE", "/v1/maps/blobs?confirm=blobs", None)?;
@@ -300,7 +283,7 @@ fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
     poll::until("staging to be denied", READY_TIMEOUT, is_denied)?;
     wait_group_ready(context, "staging")?;
     set_windows(Value::Null)?;
-    context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "True", READY_TIMEOUT)?;
+    context.kube.wait_ready(CLUSTERS, "shared")?;
 
     patch_group(context, "staging", json!({"clients": null}))?;
     wait_group_reason(context, "staging", "Ready", "InvalidSpec")?;
@@ -313,14 +296,14 @@ fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
     Ok(())
 }
 
-fn tenants_added_later(context: &Context<'_>) -> Result<()> {
+pub(super) fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     const PREVIOUS_RELEASE: u32 = 13;
     let kube = &context.kube;
     let pod = |name: &str| manifests::client_pod(name, context.installation.image());
     let apply_group = |name: &str, clients: Value| {
         let mut group = manifests::partition_group(name, CLUSTER);
         group["spec"] = json!({"clusterRef": {"name": CLUSTER}, "type": "Raft", "replicas": 1, "clients": clients});
-        kube.apply(&group.to_string())
+        kube.apply(&group)
     };
     let assert_joins = |pod: &str, expected: &str| {
         let group = poll::until("the application to join", READY_TIMEOUT, || Api::open(kube, pod)?.group(GROUP))?;
@@ -331,7 +314,7 @@ fn tenants_added_later(context: &Context<'_>) -> Result<()> {
 
     let mut cluster = manifests::single_member(CLUSTER);
     cluster["spec"]["sidecar"] = json!({"maxMachineVersion": PREVIOUS_RELEASE});
-    kube.apply(&cluster.to_string())?;
+    kube.apply(&cluster)?;
     wait_ready(context)?;
     clients::start(context, &pod("first"))?;
     clients::put(context, "first")?;
@@ -340,7 +323,7 @@ fn tenants_added_later(context: &Context<'_>) -> Result<()> {
     context.step("rules are applied at the previous machine version, and a new pod starts");
     apply_group("team", json!([{"namespace": kube.namespace(), "default": true}]))?;
     wait_group_reason(context, "team", "Ready", "DefaultHeld")?;
-    kube.apply(&pod("second").to_string())?;
+    kube.apply(&pod("second"))?;
 
     context.step("the members are upgraded while a pod of the namespace runs");
     patch_spec(context, json!({"sidecar": {"maxMachineVersion": null}}))?;
@@ -370,7 +353,7 @@ fn restore_older_backup(context: &Context<'_>, client: &str) -> Result<()> {
     kube.run(&["delete", "pvc", "--selector=coterie.dev/cluster"])?;
     let mut cluster = manifests::single_member(CLUSTER);
     cluster["spec"]["bootstrap"] = json!({"backup": {"name": "saved"}});
-    kube.apply(&cluster.to_string())?;
+    kube.apply(&cluster)?;
 
     // The sidecar restarts for the new Cluster, which ends a forwarded port.
     let first = poll::until("the client's first answer", 2 * READY_TIMEOUT, || {
