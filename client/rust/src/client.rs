@@ -1,8 +1,6 @@
 //! The entry points of [`Client`]: handles to primitives, and the cluster's status. The type itself is defined in
 //! [`crate::connection`], below the handles that contain it.
 
-use coterie_proto::v1;
-
 use crate::catalog::ListOptions;
 use crate::connection::Client;
 use crate::error::Error;

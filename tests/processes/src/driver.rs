@@ -178,7 +178,7 @@ impl Driver {
         if let Some(status) = self.cluster.exit_status(index) {
             bail!("{} exited by itself with {status}", self.cluster.member(index).name);
         }
-        Ok(self.cluster.wait_member(index, READY_TIMEOUT).await?)
+        self.cluster.wait_member(index, READY_TIMEOUT).await
     }
 
     /// Returns the index of the sidecar through which the leader of a group has joined.

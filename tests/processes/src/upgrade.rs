@@ -177,7 +177,7 @@ impl Upgrade<'_> {
     async fn restart(&self, member: usize, program: &Path) -> Result<()> {
         let ended = self.cluster.stop(member).await?;
         ensure!(ended.is_some_and(|status| status.success()), "a member exited with {ended:?}");
-        Ok(self.cluster.spawn_with(member, program)?)
+        self.cluster.spawn_with(member, program)
     }
 
     /// Starts a program that is older than the member's data, and waits until it says what to do.
@@ -191,7 +191,7 @@ impl Upgrade<'_> {
         let is_ready = self.http.get(url).send().await.is_ok_and(|response| response.status().is_success());
         ensure!(!is_ready, "the earlier release is ready on newer data");
         self.report(&format!("the earlier release is refused: {}", refusal().unwrap_or_default()));
-        Ok(self.cluster.kill(member)?)
+        self.cluster.kill(member)
     }
 
     async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {

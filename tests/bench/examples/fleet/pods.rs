@@ -144,7 +144,7 @@ impl Fleet {
 
     pub(crate) async fn restart_voter(&self, index: usize) -> Result<()> {
         self.cluster.spawn(index)?;
-        Ok(self.cluster.wait_member(index, READY_TIMEOUT).await?)
+        self.cluster.wait_member(index, READY_TIMEOUT).await
     }
 
     pub(crate) async fn group(&self) -> Result<v1::Group> {

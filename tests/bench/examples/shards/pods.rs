@@ -47,7 +47,7 @@ impl Sidecars {
     }
 
     pub(crate) fn kill(&self, pod: usize) -> Result<()> {
-        Ok(self.cluster.kill(MEMBERS + pod)?)
+        self.cluster.kill(MEMBERS + pod)
     }
 }
 

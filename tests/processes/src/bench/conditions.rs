@@ -153,8 +153,7 @@ fn parse_step(step: &str) -> Result<Action> {
             bed.network.set("loss", &[node], &NODES, if is_down { 100.0 } else { 0.0 })
         }),
         ("throttle", &[who], &[stop_ms, run_ms]) => alternate(who, stop_ms, run_ms, |bed, node, is_down| {
-            let sent = if is_down { bed.servers.cluster.pause(node) } else { bed.servers.cluster.resume(node) };
-            Ok(sent?)
+            if is_down { bed.servers.cluster.pause(node) } else { bed.servers.cluster.resume(node) }
         }),
         ("dns", [], [] | [_]) if step != "dns" => {
             let delay_ms = numbers.first().copied();
@@ -166,7 +165,7 @@ fn parse_step(step: &str) -> Result<Action> {
         ("reset", &[who], []) => Box::new(move |bed| who(bed).into_iter().try_for_each(reset_connections)),
         ("forget", &[who], []) => Box::new(move |bed| bed.network.set("forget", &who(bed), &NODES, 0.0)),
         ("kill", &[who], []) => {
-            Box::new(move |bed| Ok(who(bed).into_iter().try_for_each(|node| bed.servers.cluster.kill(node))?))
+            Box::new(move |bed| who(bed).into_iter().try_for_each(|node| bed.servers.cluster.kill(node)))
         }
         ("start", &[who], []) => Box::new(move |bed| who(bed).into_iter().try_for_each(|node| bed.servers.start(node))),
         ("freeze", [], []) => Box::new(Testbed::freeze),
