@@ -873,9 +873,11 @@ type ListGroupsRequest struct {
 	PartitionGroup string                 `protobuf:"bytes,1,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // Lists only this partition group. Empty: all.
 	Prefix         string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`                                       // Lists only names with this prefix.
 	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`                                         // The `next_after` of the previous page. Empty: the first page.
-	Limit          uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`                                        // The page size, 1 to 1,000. Default: all groups in one page.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Limit          uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`                                        // The page size, 1 to 1,000. Default: all groups in one page, or 100 with `paged`.
+	// Whether a group above 1 MiB is listed without its members' metadata, and with a `next_page`. Default: no.
+	Paged         bool `protobuf:"varint,5,opt,name=paged,proto3" json:"paged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListGroupsRequest) Reset() {
@@ -934,6 +936,13 @@ func (x *ListGroupsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListGroupsRequest) GetPaged() bool {
+	if x != nil {
+		return x.Paged
+	}
+	return false
 }
 
 // A page of groups.
@@ -15682,12 +15691,13 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x129\n" +
 	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\x12\x12\n" +
-	"\x04page\x18\x04 \x01(\tR\x04page\"\x80\x01\n" +
+	"\x04page\x18\x04 \x01(\tR\x04page\"\x96\x01\n" +
 	"\x11ListGroupsRequest\x12'\n" +
 	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"r\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05paged\x18\x05 \x01(\bR\x05paged\"r\n" +
 	"\x12ListGroupsResponse\x12)\n" +
 	"\x06groups\x18\x01 \x03(\v2\x11.coterie.v1.GroupR\x06groups\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1d\n" +

@@ -90,7 +90,7 @@ async fn find_stored(
     stored
 }
 
-/// Returns the answers to a stale read of every partition. Below machine version 8, only local replicas are asked.
+/// Returns the answers to a stale read of every partition.
 async fn ask_partitions(
     backend: &Backend,
     registry: &ClusterRegistry,

@@ -180,16 +180,18 @@ class GetGroupRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., page: _Optional[str] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
-    __slots__ = ("partition_group", "prefix", "after", "limit")
+    __slots__ = ("partition_group", "prefix", "after", "limit", "paged")
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PAGED_FIELD_NUMBER: _ClassVar[int]
     partition_group: str
     prefix: str
     after: str
     limit: int
-    def __init__(self, partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+    paged: bool
+    def __init__(self, partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., paged: _Optional[bool] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "more", "next_after")
