@@ -62,7 +62,7 @@ SDK_LANGUAGES := go java python rust typescript
 # The example applications that test-frameworks rolls out.
 FRAMEWORKS := spring node fastapi
 # The languages run side by side, each with its own cluster. The first command installs and checks what they share.
-sdk_suite = tests/sdks/test.sh --quiet test_sources.py test_calls.py; \
+sdk_suite = tests/python.sh sdks lint; tests/python.sh sdks pytest --quiet test_sources.py test_calls.py; \
 	$(MAKE) --no-print-directory --jobs 3 --output-sync $(SDK_LANGUAGES:%=sdk-scenarios-%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
 # SHARE=K/N runs every Nth test, scenario or seeded bug, from the Kth.
@@ -75,7 +75,7 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 
 .PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-compare bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-neighbour test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
-	patroni test-patroni soak test-release search test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
+	patroni test-patroni test-soak-checks soak test-release search test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
 MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
@@ -221,7 +221,8 @@ test-go: needs-cargo needs-go ## the Go SDK's linter, and its tests against real
 test-python: needs-cargo needs-python ## the same for Python, and the tests of tooz; installs its dependencies into target/python
 	$(BUILD)
 	$(call sdk_tests,python)
-	tests/tooz/test.sh
+	tests/python.sh tooz lint
+	tests/python.sh tooz pytest --check-counts
 
 test-java: needs-cargo needs-java needs-postgresql ## the same for Java and Spring, and Guava's tests of a ConcurrentMap
 	$(BUILD)
@@ -234,29 +235,34 @@ test-typescript: needs-cargo needs-typescript ## the same for TypeScript
 test-sdks: needs-sdks ## the scenarios that all SDKs share: make test-sdks SDK_LANGUAGES=go SDK_SIDECARS=clients
 	$(BUILD)
 	$(sdk_suite)
-	tests/sdks/test.sh --quiet test_values.py $(SDK_LANGUAGES:%=--language=%)
+	tests/python.sh sdks pytest --quiet test_values.py $(SDK_LANGUAGES:%=--language=%)
 
 sdk-scenarios-%:
-	tests/sdks/test.sh --ignore=test_{sources,calls,values}.py --language=$* $(SDK_SIDECARS:%=--sidecars=%) $(SDK_FLAGS)
+	tests/python.sh sdks pytest --ignore=test_{sources,calls,values}.py --language=$* $(SDK_SIDECARS:%=--sidecars=%) $(SDK_FLAGS)
 
 test-frameworks: needs-sdks ## roll out each example application under load, and step its clock: make test-frameworks FRAMEWORKS=node
 	$(if $(filter spring,$(FRAMEWORKS)),@$(MAKE) --silent needs-postgresql)
 	$(BUILD)
-	for framework in $(FRAMEWORKS); do tests/frameworks/test.sh -k $$framework; done
+	tests/python.sh frameworks lint
+	for framework in $(FRAMEWORKS); do tests/python.sh frameworks pytest -k $$framework; done
 
 patroni: needs-cargo needs-python ## run three members, three client sidecars, and three Patronis with PostgreSQL
 	$(CARGO) build --bin coterie-sidecar --bin coterie
-	tests/patroni/python.sh -m demo
+	tests/python.sh patroni python -m demo
 
 test-patroni: needs-cargo needs-python ## Patroni through 30 faults, on Coterie and on etcd: make test-patroni SEED=7, or SHORT=yes
 	$(BUILD)
-	tests/patroni/test.sh $(if $(filter yes,$(SHORT)),--short) $(if $(SEED),--seed "$(SEED)")
+	tests/python.sh patroni lint
+	tests/python.sh patroni pytest $(if $(filter yes,$(SHORT)),--short) $(if $(SEED),--seed "$(SEED)")
 
-soak: needs-sdks $(RELEASED_SIDECAR) ## Patroni and workers in all languages through 90 minutes of faults: make soak MINUTES=10 SEED=7
-	tests/soak/test.sh
+test-soak-checks: needs-python ## lint the soak test, and show that each of its checks fails on a forged history
+	tests/python.sh soak lint
+	tests/python.sh soak pytest --quiet
+
+soak: needs-sdks test-soak-checks $(RELEASED_SIDECAR) ## Patroni and workers in all languages through 90 minutes of faults: make soak MINUTES=10 SEED=7
 	$(if $(SIDECAR),,$(CARGO) build --release --package coterie-sidecar)
 	$(BUILD)
-	tests/soak/python.sh -m soak --build-drivers --released $(RELEASED_SIDECAR) \
+	tests/python.sh soak python -m soak --build-drivers --released $(RELEASED_SIDECAR) \
 		$(if $(MINUTES),--minutes "$(MINUTES)") $(if $(SEED),--seed "$(SEED)") $(if $(SIDECAR),--sidecar "$(SIDECAR)")
 
 test-controller: needs-cargo needs-go ## the linter and the unit tests of the sharded Kubernetes controller
@@ -265,7 +271,8 @@ test-controller: needs-cargo needs-go ## the linter and the unit tests of the sh
 
 test-openapi: needs-cargo needs-python ## clients that are generated from the OpenAPI document, in TypeScript and Python; needs npm
 	$(BUILD)
-	tests/openapi/test.sh
+	tests/python.sh openapi lint
+	tests/python.sh openapi tests/openapi/run.sh
 
 sim: needs-cargo ## simulate faults for many seeds, and for a quarter of them in memory: make sim SEEDS=500 FROM=1
 	cd tests/sim && $(CARGO) run --release --quiet -- --seeds "$(SEEDS)" --from "$(FROM)"
@@ -297,9 +304,10 @@ test-fences: needs-cargo ## the manual's fences against PostgreSQL and Redis, wi
 	$(BUILD)
 	tests/fences/run.sh
 
-test-page: needs-cargo needs-python ## the sidecar's status page in Chromium
+test-page: needs-cargo needs-python ## the sidecar's status page in Chromium; UPDATE=1 also rewrites its pictures, with pngquant
 	$(BUILD)
-	tests/page/test.sh
+	tests/python.sh page lint
+	tests/python.sh page pytest
 
 test-monitoring: needs-cargo ## the chart's alert rules and monitoring values, and the manual's query for KEDA
 	tests/monitoring/run.sh

@@ -20,7 +20,7 @@ updates:
       modules: {patterns: ["*"]}
 
   - package-ecosystem: pip
-    directories: [/site, /tests/openapi, /tests/page, /tests/released]
+    directories: [/site, /tests]
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
     versioning-strategy: increase-if-necessary

@@ -49,7 +49,7 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   $1 5 'more real faults' as_root make chaos
   $1 8 'careless neighbour' as_root make test-neighbour "SEED=$seed"
   # The soak itself needs an optimized sidecar, whose build does not fit.
-  $1 2 'checks of the soak' tests/soak/test.sh
+  $1 2 'checks of the soak' make test-soak-checks
 
   $1 9 'simulator: fixed seeds' make test-sim
   $1 8 'simulator: fresh seeds' make sim SEEDS=8 "FROM=$seed"

@@ -40,7 +40,7 @@ echo 'postgres:x:999:999::/tmp:/bin/sh' >"$base/etc/passwd"
 install -d -m 1777 "$base/tmp" "$base/var/run/postgresql"
 
 say 'installing Patroni'
-tests/patroni/python.sh -m pip --python "$python" install --quiet --disable-pip-version-check --target "$base/opt/patroni" \
+tests/python.sh patroni pip --python "$python" install --quiet --disable-pip-version-check --target "$base/opt/patroni" \
   'patroni[psycopg3]' ./client/python ./integrations/patroni >&2
 
 cat - <(sed -n '/^ENV PATH=/,$p' integrations/patroni/Dockerfile) >"$context/Dockerfile" <<BASE

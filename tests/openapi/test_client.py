@@ -1,4 +1,4 @@
-"""Calls real sidecars through the client that openapi-python-client generates. See test.sh."""
+"""Calls real sidecars through the client that openapi-python-client generates. See run.sh."""
 
 import asyncio
 import base64

@@ -2,7 +2,9 @@
 
 import json
 import os
+import shutil
 import signal
+import subprocess
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,7 +14,8 @@ import pytest
 from local_cluster import local_cluster
 from playwright.sync_api import expect, sync_playwright
 
-TARGET = Path(__file__).resolve().parents[2] / "target"
+ROOT = Path(__file__).resolve().parents[2]
+PICTURES_OF_THE_MANUAL = ("healthy", "quorum-lost")
 
 expect.set_options(timeout=30_000)
 
@@ -48,6 +51,9 @@ def start():
 
 @pytest.fixture(scope="session")
 def browser():
+    chromium = shutil.which(os.environ.get("CHROMIUM") or "chromium")
+    assert chromium, "Chromium is missing: sudo apt-get install chromium, or set CHROMIUM to its path"
+
     # No name resolves, so the browser's own services reach nothing.
     flags = [
         "--disable-gpu",
@@ -56,7 +62,7 @@ def browser():
         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     ]
     with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=os.environ["CHROMIUM"], args=flags)
+        yield playwright.chromium.launch(executable_path=chromium, args=flags)
 
 
 @pytest.fixture
@@ -72,5 +78,13 @@ def page(browser):
 
 @pytest.fixture
 def picture(page):
-    """Saves a picture of the page in target/page."""
-    return lambda name: page.screenshot(path=TARGET / f"page/{name}.png", full_page=True, caret="initial")
+    """Saves a picture of the page in target/page. With UPDATE=1, it also rewrites the manual's copy."""
+
+    def save(name):
+        path = ROOT / f"target/page/{name}.png"
+        page.screenshot(path=path, full_page=True, caret="initial")
+        if os.environ.get("UPDATE") and name in PICTURES_OF_THE_MANUAL:
+            copy = ROOT / f"docs/images/page-{name}.png"
+            subprocess.run(["pngquant", "--force", "--nofs", "--strip", "--output", copy, "128", path], check=True)
+
+    return save

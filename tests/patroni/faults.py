@@ -12,11 +12,10 @@ from pathlib import Path
 from random import Random
 from threading import Event
 
-from pod import PATIENCE
-
 from history import FaultWindow, Insert
 from inserter import Inserter, create_table, stored_rows
 from nodes import LOOP_WAIT, TTL, PatroniCluster, Roles, patroni_cluster
+from pod import PATIENCE
 from processes import Daemon, Victim
 from stores import DOWN_SECONDS, Store
 

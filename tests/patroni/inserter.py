@@ -10,9 +10,9 @@ from threading import Event, Thread
 from typing import Self
 
 import psycopg
-from pod import PATIENCE, wait_until
 
 from history import Insert
+from pod import PATIENCE, wait_until
 
 INSERT = "INSERT INTO inserts VALUES (%s) RETURNING left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 INSERT_SECONDS, RECONNECT_SECONDS = 0.05, 0.25

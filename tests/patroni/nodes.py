@@ -24,8 +24,8 @@ from typing import Any
 
 import psutil
 import yaml
-from pod import HOST, PATIENCE, reserved_port, wait_until
 
+from pod import HOST, PATIENCE, reserved_port, wait_until
 from processes import Daemon, send_to_all
 
 ROOT = Path(__file__).resolve().parents[2]

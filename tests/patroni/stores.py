@@ -20,9 +20,9 @@ from unittest.mock import patch
 
 from coterie import sync
 from local_cluster import PROGRAMS, local_cluster
-from pod import HOST, reserved_port, wait_until
 
 from nodes import LOOP_WAIT, RETRY_TIMEOUT, ROOT
+from pod import HOST, reserved_port, wait_until
 from processes import Daemon, Victim
 
 SIDECAR = ROOT / (os.environ.get("COTERIE_SIDECAR") or PROGRAMS / "coterie-sidecar")

@@ -9,10 +9,10 @@ import pytest
 import yaml
 from coterie import sync
 from patroni.ctl import ctl as commands
-from pod import wait_until
 
 from inserter import connect
 from nodes import log_directory, patroni_cluster
+from pod import wait_until
 from stores import coterie_store
 
 TOMORROW = (datetime.now(UTC) + timedelta(days=1)).isoformat()

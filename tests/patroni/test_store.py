@@ -15,9 +15,9 @@ from coterie.testing import Sidecar
 from local_cluster import PROGRAMS, local_cluster
 from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError, PatroniFatalException
-from pod import HOST, PATIENCE, reserved_port, wait_until
 
 from nodes import SCRIPTS, configuration
+from pod import HOST, PATIENCE, reserved_port, wait_until
 
 
 @pytest.fixture(scope="module")

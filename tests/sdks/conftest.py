@@ -1,4 +1,4 @@
-"""The options of test.sh, and the fixtures. Each scenario runs once for each language and kind of sidecar."""
+"""The suite's options and the fixtures. Each scenario runs once for each language and kind of sidecar."""
 
 from __future__ import annotations
 

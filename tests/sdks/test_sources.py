@@ -1,18 +1,8 @@
-"""The suite's own code, and the drivers that no other check covers."""
-
-import subprocess
-import sys
-
-import pytest
+"""The guarantees page agrees with the scenarios."""
 
 import test_applications
-from languages import ROOT, SUITE
+from languages import ROOT
 from table import CLAIMS, FAULTS, rows
-
-
-@pytest.mark.parametrize("check", ["ruff check", "ruff format --check", "mypy"])
-def test_the_python_code_passes(check: str) -> None:
-    subprocess.run([sys.executable, "-m", *check.split(), "."], cwd=SUITE, check=True)
 
 
 def test_the_guarantees_page_has_the_table_of_the_scenarios() -> None:

@@ -10,7 +10,6 @@ from functools import partial
 from itertools import accumulate, pairwise
 
 from history import FaultWindow, Insert, lost_rows, needless_failovers, overlapping_primaries
-
 from journal import Event, History, grouped
 
 Violations = Iterator[str]

@@ -13,9 +13,8 @@ from signal import SIGKILL, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
 from uuid import uuid4
 
 from pod import GRACE_PERIOD, wait_until
-from relay import DELAY_SECONDS
-
 from programs import PRESENT
+from relay import DELAY_SECONDS
 from sidecars import CERTIFICATE_SECONDS, TENANTS, Member, Sidecar, http
 from testbed import Testbed, WorkerPod
 from worker import BURST

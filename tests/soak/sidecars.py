@@ -11,11 +11,10 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
-from pod import GRACE_PERIOD, HOST, reserved_port, wait_until
-from processes import Daemon
-
 from authority import Authority
 from journal import Journal
+from pod import GRACE_PERIOD, HOST, reserved_port, wait_until
+from processes import Daemon
 from programs import PRESENT, RELEASED, Command
 
 MEMBERS = ["member-1", "member-2", "member-3"]

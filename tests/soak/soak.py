@@ -13,12 +13,11 @@ from random import Random, randrange
 from tempfile import TemporaryDirectory
 
 import protocol
-from languages import ROOT
-from pod import reserved_port
-
 from authority import Authority
 from journal import Journal
+from languages import ROOT
 from nemesis import Nemesis
+from pod import reserved_port
 from programs import build_drivers, copy_programs
 from report import report
 from sampler import sampling
@@ -109,7 +108,7 @@ def main() -> int:
     try:
         run(options, folder)
     except KeyboardInterrupt:
-        print(f"interrupted; to check the run so far: tests/soak/python.sh -m report {folder}")
+        print(f"interrupted; to check the run so far: tests/python.sh soak python -m report {folder}")
         return 130
     return report(folder)
 

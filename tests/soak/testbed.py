@@ -13,14 +13,13 @@ from random import Random
 from threading import Thread
 from typing import Any, TypeVar
 
+from authority import YEAR_SECONDS
 from inserter import Inserter, create_table, stored_rows
 from nodes import patroni_cluster
 from pod import HOST, PATIENCE, wait_until
+from programs import driver_commands
 from protocol import Driver
 from sdk import Client
-
-from authority import YEAR_SECONDS
-from programs import driver_commands
 from sidecars import MEMBERS, TENANTS, ClientSidecar, Member, Site
 from worker import TIMEOUT_MS, Tenant, Worker
 

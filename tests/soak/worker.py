@@ -17,11 +17,10 @@ from functools import partial
 from typing import Any
 from uuid import uuid4
 
-from protocol import Call, Driver, Failure
-from sdk import Client, Fence, Guard, ShardCallback
-
 from checks import REJECTIONS
 from journal import Journal
+from protocol import Call, Driver, Failure
+from sdk import Client, Fence, Guard, ShardCallback
 
 TIMEOUT_MS = 10_000
 SHARDS, SHARDS_EACH = 10, 2

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from coterie.testing import Sidecar
+from local_cluster import PROGRAMS
 from tooz import coordination
 
 PASSING = {"TestAPI": 77, "TestPartitioner": 5}
@@ -21,7 +22,7 @@ NOT_APPLICABLE = {
 
 @pytest.fixture(scope="session")
 def sidecar() -> Iterator[Sidecar]:
-    with Sidecar() as sidecar:
+    with Sidecar(PROGRAMS / "coterie-sidecar") as sidecar:
         yield sidecar
 
 

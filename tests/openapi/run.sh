@@ -1,27 +1,19 @@
 #!/usr/bin/env bash
-# Generates a TypeScript and a Python client from a sidecar's /openapi.json, and calls real sidecars with both: ./test.sh
+# Generates a TypeScript and a Python client from a sidecar's /openapi.json, and calls real sidecars with both.
 # It also runs the programs of docs/guides/http-clients.md.
-# COTERIE_BIN: the directory of `coterie` and `coterie-sidecar`. Default: target/debug of this repository.
+# It needs its libraries: tests/python.sh openapi tests/openapi/run.sh
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 command -v npm >/dev/null || { echo 'Node.js 26 or newer is missing: https://nodejs.org' >&2; exit 1; }
 root=$(realpath ../..)
 cache=$root/target/openapi
-mkdir -p "$cache"
-if ! cmp --silent requirements.txt "$cache/installed.txt"; then
-  python3 -m venv --clear "$cache/venv"
-  "$cache/venv/bin/pip" install --quiet --disable-pip-version-check --requirement requirements.txt
-  cp requirements.txt "$cache/installed.txt"
-fi
 if ! cmp --silent package-lock.json "$cache/installed.json"; then
   cp package.json package-lock.json "$cache"
   (cd "$cache" && npm ci --loglevel error --ignore-scripts --no-audit --no-fund)
   cp package-lock.json "$cache/installed.json"
 fi
-export PATH=$cache/venv/bin:$cache/node_modules/.bin:$PATH no_proxy=127.0.0.1 NO_PROXY=127.0.0.1
-ruff check --quiet --no-cache --config "$root/client/python/pyproject.toml" .
-ruff format --quiet --no-cache --config "$root/client/python/pyproject.toml" --diff .
+export PATH=$cache/node_modules/.bin:$PATH no_proxy=127.0.0.1 NO_PROXY=127.0.0.1
 
 # The programs run beside the generated code, where their imports resolve.
 rm -rf "$cache/work"
@@ -35,7 +27,7 @@ trap 'kill "${clusters[@]}"; wait' EXIT
 # start VARIABLE: starts a cluster of one member, and exports the URL of its API.
 start() {
   local events url
-  exec {events}< <(exec "${COTERIE_BIN:-$root/target/debug}/coterie" up --members=1 --api-port=0 --json)
+  exec {events}< <(exec "$COTERIE_BIN/coterie" up --members=1 --api-port=0 --json)
   clusters+=("$!")
   url=$(grep --max-count=1 --only-matching '"api":"[^"]*' <&"$events")
   export "$1=${url##*\"}"
