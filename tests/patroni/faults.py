@@ -13,7 +13,7 @@ from random import Random
 from threading import Event
 
 from history import FaultWindow, Insert
-from inserter import Inserter, create_table, stored_rows
+from inserter import Inserter
 from nodes import LOOP_WAIT, TTL, PatroniCluster, Roles, patroni_cluster
 from pod import PATIENCE
 from processes import Daemon, Victim
@@ -127,8 +127,7 @@ def run_faults(store: Store, faults: Sequence[Fault], seed: int, logs: Path, can
     """The seed chooses the order of the faults, their members, and their moments within Patroni's cycle."""
     chance, windows = Random(seed), []
     with patroni_cluster(store.sections, logs) as cluster:
-        create_table(cluster.wait_healthy().primary.dsn)
-        with Inserter({node.name: node.dsn for node in cluster.nodes}) as inserter:
+        with Inserter(cluster) as inserter:
             inserter.wait_for_insert()
             for fault in chance.sample(faults, len(faults)):
                 if cancelled.wait(chance.uniform(0, LOOP_WAIT)):
@@ -142,6 +141,6 @@ def run_faults(store: Store, faults: Sequence[Fault], seed: int, logs: Path, can
                 windows.append(FaultWindow(str(fault), start, time.monotonic(), may_fail_over))
                 inserter.wait_for_insert()
 
-        run = FaultRun(inserter.inserts, windows, stored_rows(cluster.wait_healthy().primary.dsn))
+        run = FaultRun(inserter.inserts, windows, inserter.stored_rows())
     (logs / "history.json").write_text(json.dumps(asdict(run), default=sorted))
     return run

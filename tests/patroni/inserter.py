@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from threading import Event, Thread
 from typing import Self
@@ -12,6 +11,7 @@ from typing import Self
 import psycopg
 
 from history import Insert
+from nodes import PatroniCluster
 from pod import PATIENCE, wait_until
 
 INSERT = "INSERT INTO inserts VALUES (%s) RETURNING left(pg_walfile_name(pg_current_wal_lsn()), 8)"
@@ -25,26 +25,20 @@ def connect(dsn: str) -> psycopg.Connection:
     return psycopg.connect(dsn, autocommit=True, connect_timeout=10, options="-c log_min_messages=fatal")
 
 
-def create_table(dsn: str) -> None:
-    with connect(dsn) as connection:
-        connection.execute("CREATE TABLE inserts (id bigint PRIMARY KEY)")
-
-
-def stored_rows(dsn: str) -> set[int]:
-    with connect(dsn) as connection:
-        return {row for (row,) in connection.execute("SELECT id FROM inserts")}
-
-
 class Inserter:
-    """Runs during its `with` block, with a client for each node's name and DSN. The table must exist."""
+    """Runs during its `with` block, with a client for each node."""
 
-    def __init__(self, dsns: Mapping[str, str]) -> None:
+    def __init__(self, cluster: PatroniCluster) -> None:
+        self._cluster = cluster
         self.inserts: list[Insert] = []
         self._rows = itertools.count()
         self._stop = Event()
-        self._clients = [Thread(target=self._run, args=node, daemon=True) for node in dsns.items()]
+        self._clients = [Thread(target=self._run, args=(node.name, node.dsn), daemon=True) for node in cluster.nodes]
 
     def __enter__(self) -> Self:
+        with connect(self._cluster.wait_healthy().primary.dsn) as connection:
+            connection.execute("CREATE TABLE inserts (id bigint PRIMARY KEY)")
+
         for client in self._clients:
             client.start()
         return self
@@ -61,6 +55,10 @@ class Inserter:
     def wait_for_insert(self) -> None:
         since = time.monotonic()
         wait_until(lambda: self.inserts and self.inserts[-1].sent > since, "an insert is acknowledged")
+
+    def stored_rows(self) -> set[int]:
+        with connect(self._cluster.wait_healthy().primary.dsn) as connection:
+            return {row for (row,) in connection.execute("SELECT id FROM inserts")}
 
     def _run(self, node: str, dsn: str) -> None:
         while not self._stop.wait(RECONNECT_SECONDS):

@@ -17,7 +17,6 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -26,7 +25,7 @@ import psutil
 import yaml
 
 from pod import HOST, PATIENCE, reserved_port, wait_until
-from processes import Daemon, send_to_all
+from processes import Daemon, http, send_to_all
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = Path(sys.executable).parent
@@ -134,13 +133,7 @@ class Node:
 
     def health(self, check: str) -> dict[str, Any]:
         """Returns Patroni's status if the node passes a health check such as `primary`, and else nothing."""
-        with suppress(OSError, HTTPException), closing(HTTPConnection(HOST, self.api_port, timeout=5)) as connection:
-            connection.request("GET", f"/{check}")
-            response = connection.getresponse()
-            body = response.read()
-            if response.status == 200:
-                return json.loads(body)
-        return {}
+        return json.loads(http(self.api_port, f"/{check}") or "{}")
 
 
 @dataclass(frozen=True)

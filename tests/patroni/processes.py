@@ -1,17 +1,18 @@
-"""The processes that faults hit."""
+"""The processes that faults hit, and calls to them."""
 
 from __future__ import annotations
 
 import signal
 import subprocess
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any, Protocol
 
 import psutil
 
-from pod import PATIENCE
+from pod import HOST, PATIENCE
 
 
 class Victim(Protocol):
@@ -19,6 +20,15 @@ class Victim(Protocol):
 
     def restart(self) -> None:
         """Follows a signal that ends the process, and returns when a new process runs."""
+
+
+def http(port: int, path: str, method: str = "GET", body: str | None = None, timeout: float = 5) -> str | None:
+    """Returns the body of a successful response."""
+    with suppress(OSError, HTTPException), closing(HTTPConnection(HOST, port, timeout=timeout)) as connection:
+        connection.request(method, path, body)
+        response = connection.getresponse()
+        return response.read().decode() if response.status == 200 else None
+    return None
 
 
 def send_to_all(processes: Iterable[psutil.Process], number: signal.Signals) -> None:

@@ -11,7 +11,6 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Thread
@@ -23,7 +22,7 @@ from local_cluster import PROGRAMS, local_cluster
 
 from nodes import LOOP_WAIT, RETRY_TIMEOUT, ROOT
 from pod import HOST, reserved_port, wait_until
-from processes import Daemon, Victim
+from processes import Daemon, Victim, http
 
 SIDECAR = ROOT / (os.environ.get("COTERIE_SIDECAR") or PROGRAMS / "coterie-sidecar")
 
@@ -104,13 +103,6 @@ def etcd_program() -> str | Path:
     return program
 
 
-def etcd_status(port: int) -> dict[str, Any]:
-    with suppress(OSError, HTTPException), closing(HTTPConnection(HOST, port, timeout=5)) as connection:
-        connection.request("POST", "/v3/maintenance/status", "{}")
-        return json.load(connection.getresponse())
-    return {}
-
-
 @contextmanager
 def etcd_store(logs: Path) -> Iterator[Store]:
     with ExitStack() as stack:
@@ -139,7 +131,7 @@ def etcd_store(logs: Path) -> Iterator[Store]:
             sections.append({"etcd3": {"hosts": [f"{HOST}:{port}" for port in relayed], "use_proxies": True}})
 
         def find_leader() -> Victim | None:
-            statuses = [etcd_status(port) for port in ports]
+            statuses = [json.loads(http(port, "/v3/maintenance/status", "POST", "{}") or "{}") for port in ports]
             leaders = {status.get("leader") for status in statuses}
             if len(leaders) > 1 or None in leaders:
                 return None

@@ -13,9 +13,10 @@ from signal import SIGKILL, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2
 from uuid import uuid4
 
 from pod import GRACE_PERIOD, wait_until
+from processes import http
 from programs import PRESENT
 from relay import DELAY_SECONDS
-from sidecars import CERTIFICATE_SECONDS, TENANTS, Member, Sidecar, http
+from sidecars import CERTIFICATE_SECONDS, TENANTS, Member, Sidecar
 from testbed import Testbed, WorkerPod
 from worker import BURST
 
@@ -166,7 +167,7 @@ class Nemesis:
     def _replace_pods(self, pods: Sequence[WorkerPod]) -> None:
         for pod in pods:
             self._excuse([pod])
-            drained = http(pod.sidecar.api_port, "/v1/sidecar/drain", "POST", GRACE_PERIOD)
+            drained = http(pod.sidecar.api_port, "/v1/sidecar/drain", "POST", timeout=GRACE_PERIOD)
             pod.stop(gracefully=True)
             pod.sidecar.member_name = f"{pod.name}-{uuid4().hex[:8]}"
             self._replace(pod.sidecar)

@@ -5,16 +5,15 @@ from __future__ import annotations
 import json
 import signal
 import sys
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
 from authority import Authority
 from journal import Journal
 from pod import GRACE_PERIOD, HOST, reserved_port, wait_until
-from processes import Daemon
+from processes import Daemon, http
 from programs import PRESENT, RELEASED, Command
 
 MEMBERS = ["member-1", "member-2", "member-3"]
@@ -44,15 +43,6 @@ class Site:
         # The environment is empty, because the caller's COTERIE_ variables would override the files.
         daemon = Daemon(["setpriv", "--pdeathsig=KILL", *command], self.logs / f"{name}.log", env={})
         return self.stack.enter_context(closing(daemon))
-
-
-def http(port: int, path: str, method: str = "GET", timeout: float = 5) -> str | None:
-    """Returns the body of a successful response."""
-    with suppress(OSError, HTTPException), closing(HTTPConnection(HOST, port, timeout=timeout)) as connection:
-        connection.request(method, path)
-        response = connection.getresponse()
-        return response.read().decode() if response.status == 200 else None
-    return None
 
 
 class Sidecar:

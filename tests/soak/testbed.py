@@ -14,7 +14,7 @@ from threading import Thread
 from typing import Any, TypeVar
 
 from authority import YEAR_SECONDS
-from inserter import Inserter, create_table, stored_rows
+from inserter import Inserter
 from nodes import patroni_cluster
 from pod import HOST, PATIENCE, wait_until
 from programs import driver_commands
@@ -76,8 +76,7 @@ class Testbed:
         self.patroni_sidecars = [ClientSidecar(site, f"postgres-{index}-sidecar", TENANTS[0]) for index in range(3)]
         stores = [{"coterie": {"endpoint": sidecar.endpoint}} for sidecar in self.patroni_sidecars]
         self.patroni = site.stack.enter_context(patroni_cluster(stores, site.logs))
-        create_table(self.patroni.wait_healthy().primary.dsn)
-        self.inserter = site.stack.enter_context(Inserter({node.name: node.dsn for node in self.patroni.nodes}))
+        self.inserter = site.stack.enter_context(Inserter(self.patroni))
         self._rows: set[int] = set()
 
         loop = asyncio.new_event_loop()
@@ -141,7 +140,7 @@ class Testbed:
         return stalled()
 
     def record_rows(self) -> None:
-        sent, rows = time.monotonic(), stored_rows(self.patroni.wait_healthy().primary.dsn)
+        sent, rows = time.monotonic(), self.inserter.stored_rows()
         self.site.journal.record("rows", sent=sent, added=list(rows - self._rows), removed=list(self._rows - rows))
         self._rows = rows
 
