@@ -11,7 +11,8 @@ from uuid import uuid4
 import pytest
 import pytest_asyncio
 from local_cluster import local_cluster
-from support import ROOT, FaultProxy
+from proxy import Proxy
+from support import ROOT
 
 from coterie import Client
 
@@ -47,9 +48,9 @@ async def clients(endpoints: list[str]) -> AsyncIterator[list[Client]]:
 
 
 @pytest_asyncio.fixture
-async def proxy(endpoints: list[str]) -> AsyncIterator[FaultProxy]:
+async def proxy(endpoints: list[str]) -> AsyncIterator[Proxy]:
     """A fault proxy in front of the first sidecar."""
-    async with FaultProxy(endpoints[0]) as proxy:
+    async with Proxy(endpoints[0]) as proxy:
         yield proxy
 
 

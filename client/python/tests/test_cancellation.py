@@ -8,7 +8,8 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, ExitStack, suppress
 
 import pytest
-from support import FaultProxy, until, until_waiting
+from proxy import Proxy
+from support import until, until_waiting
 
 from coterie import Client, Queue, Term, sync
 
@@ -46,7 +47,7 @@ async def test_cancelled_joins_leave_no_member(clients: list[Client], name: str)
 
 
 async def test_a_join_that_is_cancelled_while_its_response_arrives_leaves_no_member(
-    clients: list[Client], proxy: FaultProxy, name: str
+    clients: list[Client], proxy: Proxy, name: str
 ) -> None:
     group, tasks = clients[0].group(name), []
 
@@ -56,10 +57,10 @@ async def test_a_join_that_is_cancelled_while_its_response_arrives_leaves_no_mem
     async with Client(proxy.endpoint) as client:
         await client.group(name).create()
         for turns in range(16):
-            proxy.delivers_responses.clear()
+            proxy.hold_responses()
             tasks.append(asyncio.create_task(stay_in(client.group(name).join())))
             await until(group.members)
-            proxy.delivers_responses.set()
+            proxy.restore()
             for _ in range(turns):
                 time.sleep(0.002)  # noqa: ASYNC251 - the response arrives while the event loop stands still
                 await asyncio.sleep(0)
@@ -75,45 +76,45 @@ async def test_cancelled_acquires_leave_the_lock_free(clients: list[Client], nam
 
 
 async def test_a_grant_that_arrives_after_the_cancellation_is_released_before_the_client_closes(
-    clients: list[Client], proxy: FaultProxy, name: str
+    clients: list[Client], proxy: Proxy, name: str
 ) -> None:
     lock = clients[0].lock(name)
     async with Client(proxy.endpoint) as client:
         async with lock:
             waiter = asyncio.create_task(stay_in(client.lock(name).acquire(ttl=3_600)))
             await until_waiting(lock, 1)
-            proxy.delivers_responses.clear()
+            proxy.hold_responses()
         await until_waiting(lock, 0)
         waiter.cancel()
         await asyncio.wait([waiter])
-        proxy.delivers_responses.set()
+        proxy.restore()
     async with lock.acquire(wait=20):
         pass
 
 
 @pytest.mark.parametrize("blocks", [False, True])
 async def test_a_block_that_times_out_does_not_wait_for_a_silent_sidecar(
-    clients: list[Client], proxy: FaultProxy, name: str, blocks: bool
+    clients: list[Client], proxy: Proxy, name: str, blocks: bool
 ) -> None:
     loop = asyncio.get_running_loop()
     client, blocking = Client(proxy.endpoint, timeout=60), sync.Client(proxy.endpoint, timeout=60)
 
     async def hold() -> None:
         async with asyncio.timeout(None) as limit, client.lock(name):
-            proxy.delivers_responses.clear()
+            proxy.hold_responses()
             limit.reschedule(0)
             await asyncio.Event().wait()
 
     def hold_blocking() -> None:
         with ExitStack() as limit, blocking.lock(name):
-            loop.call_soon_threadsafe(proxy.delivers_responses.clear)
+            loop.call_soon_threadsafe(proxy.hold_responses)
             limit.enter_context(sync.timeout(0))
             sync.sleep(1)
 
     holding = asyncio.create_task(asyncio.to_thread(hold_blocking) if blocks else hold())
     await asyncio.wait([holding], timeout=20)
     assert isinstance(holding.exception(), TimeoutError)
-    proxy.delivers_responses.set()
+    proxy.restore()
     async with clients[0].lock(name).acquire(wait=20):
         await client.close()
 

@@ -8,7 +8,8 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from support import FaultProxy, first_state, until
+from proxy import Proxy
+from support import first_state, until
 
 from coterie import Client, Error, SessionState, Term, group_event, sync
 
@@ -83,7 +84,7 @@ async def test_work_runs_while_its_member_leads_and_again_when_it_is_elected_aga
 
 
 async def test_work_is_cancelled_when_the_connection_that_holds_the_membership_breaks(
-    clients: list[Client], proxy: FaultProxy, name: str
+    clients: list[Client], proxy: Proxy, name: str
 ) -> None:
     cancelled = asyncio.Event()
 
@@ -107,11 +108,11 @@ async def test_work_is_cancelled_when_the_connection_that_holds_the_membership_b
     await until(is_empty)
 
 
-async def test_an_isolated_leader_stops_its_work(proxy: FaultProxy, name: str) -> None:
+async def test_an_isolated_leader_stops_its_work(proxy: Proxy, name: str) -> None:
     stopped = asyncio.Event()
 
     async def work(_: Term) -> None:
-        proxy.drops_responses = True
+        proxy.hold_responses()
         try:
             await asyncio.Event().wait()
         finally:

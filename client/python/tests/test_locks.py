@@ -8,13 +8,14 @@ import socket
 from typing import Any
 
 import pytest
-from support import FaultProxy, until_waiting
+from proxy import Proxy
+from support import until_waiting
 
 from coterie import Client, Error, Fence, Token, sync
 from coterie._connection import Connection
 
 
-async def test_a_lost_lock_is_reported_while_the_sidecar_is_unreachable(proxy: FaultProxy, name: str) -> None:
+async def test_a_lost_lock_is_reported_while_the_sidecar_is_unreachable(proxy: Proxy, name: str) -> None:
     async with Client(proxy.endpoint, timeout=1) as client:
         with pytest.raises(Error, match="token_unknown"):
             async with client.lock(name).acquire(ttl=1) as guard:
@@ -78,13 +79,12 @@ async def test_a_lock_that_is_released_early_is_not_reported_lost(clients: list[
 
 
 async def test_a_broken_connection_frees_a_lock_at_once_and_its_holder_knows(
-    clients: list[Client], proxy: FaultProxy, name: str
+    clients: list[Client], proxy: Proxy, name: str
 ) -> None:
     async with Client(proxy.endpoint) as client:
         with pytest.raises(Error, match="token_unknown"):
             async with client.lock(name).acquire(ttl=3_600) as held:
-                proxy.cut()
-                proxy.restore()
+                proxy.reset()
                 await held.lost()
                 assert await first_token(clients[1], name) > held.token
 
@@ -144,13 +144,13 @@ async def test_more_tasks_wait_than_the_queue_of_a_lock_holds(endpoints: list[st
 
 
 @pytest.mark.parametrize("code", ["unreachable", "unknown"])
-async def test_a_limited_wait_does_not_add_the_clients_timeout(proxy: FaultProxy, name: str, code: str) -> None:
+async def test_a_limited_wait_does_not_add_the_clients_timeout(proxy: Proxy, name: str, code: str) -> None:
     async with Client(proxy.endpoint, timeout=60 if code == "unreachable" else 12) as client, asyncio.timeout(11):
         if code == "unreachable":
             proxy.cut()
         else:
             await client.lock(name).get()
-            proxy.drops_responses = True
+            proxy.hold_responses()
 
         with pytest.raises(Error, match=code):
             async with client.lock(name).acquire(wait=0.1):

@@ -8,7 +8,7 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support import FaultProxy
+from proxy import Proxy
 
 from coterie import Client, Error, SessionState, map_event
 
@@ -65,10 +65,10 @@ async def test_a_close_on_another_loop_ends_the_calls_of_this_one(clients: list[
 
 
 async def test_a_connection_that_answers_no_ping_is_given_up(
-    proxy: FaultProxy, name: str, monkeypatch: pytest.MonkeyPatch
+    proxy: Proxy, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("coterie._http2.PING_INTERVAL", 0.5)
     async with Client(proxy.endpoint) as client, client.map(name).watch() as watch:
         await anext(watch)
-        proxy.drops_responses = True
+        proxy.hold_responses()
         assert (await anext(watch)).kind == map_event.Connection(SessionState.SUSPENDED)

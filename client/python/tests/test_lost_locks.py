@@ -11,7 +11,7 @@ import pytest
 from fastapi import Depends, FastAPI
 from fastapi.responses import PlainTextResponse
 from fastapi.testclient import TestClient
-from support import FaultProxy
+from proxy import Proxy
 
 from coterie import Client, Error, sync
 from coterie.testing import Sidecar
@@ -35,25 +35,24 @@ def cancellations() -> int:
 
 
 @pytest.mark.parametrize("kind", BLOCKS)
-async def test_a_loss_cancels_the_task_inside_the_block(proxy: FaultProxy, name: str, kind: str) -> None:
+async def test_a_loss_cancels_the_task_inside_the_block(proxy: Proxy, name: str, kind: str) -> None:
     async with Client(proxy.endpoint) as client:
         with pytest.raises(Error, match="token_unknown"):
             async with BLOCKS[kind](client, name):
-                proxy.cut()
-                proxy.restore()
+                proxy.reset()
                 await asyncio.sleep(WORK_SECONDS)
                 pytest.fail("the work has continued without its lock")
     assert cancellations() == 0
 
 
 @pytest.mark.parametrize("kind", BLOCKS)
-async def test_a_loss_cancels_the_blocking_calls_inside_the_block(proxy: FaultProxy, name: str, kind: str) -> None:
+async def test_a_loss_cancels_the_blocking_calls_inside_the_block(proxy: Proxy, name: str, kind: str) -> None:
     loop = asyncio.get_running_loop()
 
     def work() -> None:
         with sync.Client(proxy.endpoint) as client:
             with pytest.raises(Error, match="token_unknown"), BLOCKS[kind](client, name):
-                loop.call_soon_threadsafe(lambda: [step() for step in (proxy.cut, proxy.restore)])
+                loop.call_soon_threadsafe(proxy.reset)
                 with pytest.raises(sync.Cancelled):
                     sync.sleep(WORK_SECONDS)
                 assert sync.is_cancelled()
@@ -65,12 +64,11 @@ async def test_a_loss_cancels_the_blocking_calls_inside_the_block(proxy: FaultPr
     await asyncio.to_thread(work)
 
 
-async def test_the_loss_of_nested_locks_is_one_error(proxy: FaultProxy, name: str) -> None:
+async def test_the_loss_of_nested_locks_is_one_error(proxy: Proxy, name: str) -> None:
     async with Client(proxy.endpoint) as client:
         with pytest.raises(Error, match="token_unknown"):
             async with client.lock(name), client.lock(f"{name}-inner"):
-                proxy.cut()
-                proxy.restore()
+                proxy.reset()
                 await asyncio.sleep(WORK_SECONDS)
     assert cancellations() == 0
 
@@ -105,11 +103,10 @@ async def test_a_timeout_inside_a_block_is_no_loss(clients: list[Client], name: 
             await asyncio.sleep(WORK_SECONDS)
 
 
-async def test_work_after_an_early_release_outlasts_the_connection(proxy: FaultProxy, name: str) -> None:
+async def test_work_after_an_early_release_outlasts_the_connection(proxy: Proxy, name: str) -> None:
     async with Client(proxy.endpoint) as client, client.lock(name).acquire(ttl=1) as guard:
         await guard.release()
-        proxy.cut()
-        proxy.restore()
+        proxy.reset()
         await guard.lost()
         assert (await client.lock(name).get()).token is None
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support import FaultProxy
+from proxy import Proxy
 
 from coterie import Client, Entry, Error, Replication, Revision, map_event
 from coterie.map_event import Part
@@ -43,11 +43,11 @@ async def test_a_watch_yields_the_entries_and_then_every_change(clients: list[Cl
 
 
 async def test_a_write_without_any_response_is_unknown_and_can_be_retried(
-    clients: list[Client], proxy: FaultProxy, name: str
+    clients: list[Client], proxy: Proxy, name: str
 ) -> None:
     async with Client(proxy.endpoint, timeout=0.5) as client:
         assert await client.map(name).get("key") is None
-        proxy.drops_responses = True
+        proxy.hold_responses()
         with pytest.raises(Error, match="unknown") as lost:
             await client.map(name).put_if_absent("key", b"value")
     assert (lost.value.code, lost.value.retry) == ("unknown", "later")

@@ -17,7 +17,8 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 import pytest
-from support import FaultProxy, until
+from proxy import Proxy
+from support import until
 
 from coterie import Client, Error, Fence, Group, Message, Shard, Term, is_cancelled, sync, until_cancelled
 from coterie._connection import Connection
@@ -241,7 +242,7 @@ async def test_state_that_is_kept_by_the_shard_outlasts_its_runs(clients: list[C
 
 
 async def test_a_later_membership_is_suspended_until_the_hung_work_returns(
-    clients: list[Client], proxy: FaultProxy, name: str
+    clients: list[Client], proxy: Proxy, name: str
 ) -> None:
     terms: asyncio.Queue[Term] = asyncio.Queue()
     may_return = asyncio.Event()
@@ -258,8 +259,7 @@ async def test_a_later_membership_is_suspended_until_the_hung_work_returns(
 
     async with Client(proxy.endpoint) as client, background(client.group(name).lead(work)):
         hung = await terms.get()
-        proxy.cut()
-        proxy.restore()
+        proxy.reset()
         assert f"term {hung}" in await until(suspension)
         assert terms.empty()
         may_return.set()

@@ -1,8 +1,9 @@
-"""The faults of the connection between an SDK and its sidecar."""
+"""The faults of the connection between an SDK and its sidecar. tests/sdks uses them for every language."""
 
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import suppress
 from typing import Self
 from urllib.parse import urlsplit
@@ -17,6 +18,7 @@ class Proxy:
         self._sidecar = urlsplit(endpoint)
         self._open: set[asyncio.StreamWriter] = set()
         self._is_cut = False
+        self._bytes_until_reset = math.inf
         self._requests_pass, self._responses_pass = asyncio.Event(), asyncio.Event()
         self.restore()
 
@@ -58,6 +60,10 @@ class Proxy:
         self.cut()
         self.restore()
 
+    def reset_after(self, byte_count: int) -> None:
+        """Resets once, when so many more bytes have passed."""
+        self._bytes_until_reset = byte_count
+
     async def _serve(self, from_sdk: asyncio.StreamReader, to_sdk: asyncio.StreamWriter) -> None:
         ends = {to_sdk}
         try:
@@ -65,8 +71,8 @@ class Proxy:
             ends.add(to_sidecar)
             self._open |= ends
             if not self._is_cut:
-                requests = _forward(from_sdk, to_sidecar, self._requests_pass)
-                await asyncio.gather(requests, _forward(from_sidecar, to_sdk, self._responses_pass))
+                requests = self._forward(from_sdk, to_sidecar, self._requests_pass)
+                await asyncio.gather(requests, self._forward(from_sidecar, to_sdk, self._responses_pass))
         except OSError:
             pass  # The sidecar is down, which the SDK sees as a closed connection.
         finally:
@@ -74,10 +80,14 @@ class Proxy:
             for end in ends:
                 end.transport.abort()
 
-
-async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, passes: asyncio.Event) -> None:
-    with suppress(OSError):
-        while (data := await reader.read(CHUNK_BYTES)) and await passes.wait() and not writer.is_closing():
-            writer.write(data)
-            await writer.drain()
-    writer.close()
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, passes: asyncio.Event) -> None:
+        with suppress(OSError):
+            while (data := await reader.read(CHUNK_BYTES)) and await passes.wait() and not writer.is_closing():
+                self._bytes_until_reset -= len(data)
+                if self._bytes_until_reset < 0:
+                    self._bytes_until_reset = math.inf
+                    self.reset()
+                    break
+                writer.write(data)
+                await writer.drain()
+        writer.close()
