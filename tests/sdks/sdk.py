@@ -434,6 +434,10 @@ class Latch(Handle):
 class Lock(Handle):
     """A lock, a semaphore, or one side of a read-write lock."""
 
+    def with_lease(self, ttl_ms: int) -> Self:
+        """Its grants outlast their connection. Only the Rust SDK has this call."""
+        return replace(self, names=self.names | {"ttl_ms": ttl_ms})
+
     def get(self) -> Call[Json]:
         """Returns `name`, `token`, `waiting`, `shares` and `permits`."""
         return self._call("lock.get")

@@ -269,6 +269,21 @@ async def test_a_leader_callback_gets_each_leader_in_order_and_outlasts_its_pani
     await calls.stop()
 
 
+async def test_a_leader_callback_learns_that_its_group_was_deleted_while_it_was_disconnected(
+    world: World, here: Client, name: str
+) -> None:
+    client, proxy = await world.proxied()
+    leader = await here.group(name).join()
+    await leader.elected()
+    calls = client.group(name).on_leader()
+    assert await calls.next() == Like(leader=leader["id"])
+
+    proxy.cut()
+    await here.group(name).delete()
+    proxy.restore()
+    assert await calls.next() == Like(leader=0)
+
+
 async def test_all_pass_a_barrier_even_if_each_leaves_at_once(here: Client, there: Client, name: str) -> None:
     async def cross(client: Client) -> int:
         member = await client.group(name).enter_barrier(3)

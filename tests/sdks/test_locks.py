@@ -6,12 +6,14 @@ import asyncio
 
 import pytest
 
+from languages import LANGUAGES
 from protocol import PATIENCE, Failure, Like, fails, until
 from sdk import Client
 from world import World
 
 BATCH = 50
 LOCK_WAITERS_MAX = 1_000
+MINUTE_MS = 60_000
 
 
 async def test_tokens_increase_from_holder_to_holder(here: Client, there: Client, name: str) -> None:
@@ -82,16 +84,39 @@ async def test_an_acquire_whose_grant_is_lost_gets_a_grant_that_holds(world: Wor
     await guard.release()
 
 
-async def test_a_broken_connection_loses_its_locks_and_shares(world: World, name: str) -> None:
+async def test_a_broken_connection_loses_its_locks_and_shares(world: World, here: Client, name: str) -> None:
     client, proxy = await world.proxied()
     guards = [await client.lock(name).acquire(), await client.semaphore(f"{name}-shared", of=2).acquire()]
+    waiter = here.lock(name).acquire()
+    await until(here.lock(name).get, Like(waiting=1))
+
     # The leases could be renewed on the next connection, so only the break explains a loss.
     proxy.reset()
+    assert (await waiter)["token"] > guards[0]["token"]
+    assert not await guards[0].is_held()
     for guard in guards:
         await guard.lost()
         assert not await guard.is_held()
         with fails("token_unknown"):
             await guard.release()
+
+
+async def test_a_lock_and_a_share_with_a_lease_outlast_their_connection(world: World, here: Client, name: str) -> None:
+    if world.language is not LANGUAGES["rust"]:
+        pytest.skip("this SDK holds every lock by its connection")
+    client, proxy = await world.proxied()
+    semaphore = client.semaphore(f"{name}-shared", of=3)
+    without_lease = await semaphore.acquire(1)
+    share = await semaphore.with_lease(MINUTE_MS).acquire(2)
+    guard = await client.lock(name).with_lease(MINUTE_MS).acquire()
+
+    proxy.reset()
+    await without_lease.lost()
+    await until(here.lock(f"{name}-shared").get, Like(shares=1, permits=2, waiting=0))
+    assert await here.lock(name).get() == Like(token=guard["token"])
+    for leased in (guard, share):
+        await until(leased.is_held, True)
+        await leased.release()
 
 
 async def test_a_holder_learns_that_its_lock_was_revoked(world: World, here: Client, name: str) -> None:

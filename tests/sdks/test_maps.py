@@ -249,6 +249,24 @@ async def test_a_transaction_reaches_watchers_together_at_one_revision(here: Cli
     assert [bool(event["position"]) for event in events] == [False, False, True]
 
 
+async def test_a_transaction_reaches_a_watcher_whole_and_once_if_the_connection_breaks_inside_it(
+    world: World, here: Client, name: str
+) -> None:
+    client, proxy = await world.proxied()
+    watch = client.map(name).watch("in/")
+    await watch.next()
+    value, watched = "x" * 65_536, [f"in/{number}" for number in range(8)]
+    puts = [{"kind": "put", "key": key, "value": value} for key in [*watched, "out"]]
+
+    for values_before_the_break in (1, 3, 5, 7):
+        proxy.reset_after(values_before_the_break * len(value))
+        done = await here.map(name).transact([], puts)
+        assert await watch.take(2) == [[Like(kind="connection", state=state)] for state in ("suspended", "live")]
+        events = await watch.next()
+        assert events == [Like(entry=Like(key=key), revision=done["revision"]) for key in watched]
+        assert [event for event in events if event["position"]] == events[-1:]
+
+
 async def test_a_rejected_transaction_changes_nothing(here: Client, name: str) -> None:
     entries, witness = here.map(name), {"kind": "put", "key": "witness", "value": ""}
     revision = await entries.put("key", "1")

@@ -178,6 +178,19 @@ async def test_a_broken_connection_cancels_the_handler_and_the_worker_continues(
     assert await calling > 1
 
 
+async def test_a_handler_is_cancelled_before_its_sidecar_is_back_and_has_used_an_attempt(
+    world: World, queue: Queue, name: str
+) -> None:
+    client, proxy = await world.proxied()
+    submitted, worker = await queue.submit(), client.group(name).work()
+    lost = await worker.next()
+    proxy.cut()
+    await lost.cancelled()
+
+    proxy.restore()
+    assert (await worker.next()).event == Like(id=submitted["id"], attempts_used=2)
+
+
 async def test_a_worker_skips_a_task_whose_start_is_rejected(world: World) -> None:
     client, fake = await world.faked()
     fake.reject_with(["task_unknown"], "never")

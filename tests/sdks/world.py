@@ -6,11 +6,12 @@ import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
+from proxy import Proxy
+
 from cluster import Cluster, Sidecar
 from fake_sidecar import FakeSidecar
 from languages import Language
 from protocol import Driver, Json
-from proxy import Proxy
 from sdk import Client
 
 TIMEOUT_MS = 20_000

@@ -1,11 +1,10 @@
 //! Barriers and leader callbacks.
 
-use coterie_client::{Client, Group, JoinOptions};
+use coterie_client::{Group, JoinOptions};
 use coterie_conformance::{run, unique_name};
 use futures_util::future::join_all;
 
 use crate::connect::{becomes, client, code, in_time};
-use crate::proxy::Proxy;
 
 async fn wait_for_members(group: &Group, count: usize) {
     becomes("the group has its members", count, || async { Ok(group.members().await?.len()) }).await;
@@ -67,20 +66,5 @@ fn a_callback_learns_of_each_leader_in_order_until_it_is_stopped() {
 
         subscription.stop().await;
         assert_eq!(next().await, None);
-    });
-}
-
-#[test]
-fn a_callback_learns_that_its_group_was_deleted_while_it_was_disconnected() {
-    run(async {
-        let direct = client(0).await;
-        let (group, proxy) = (direct.group(unique_name("sdk-on-leader")), Proxy::start(direct.endpoint()).await);
-        let leader = group.join(JoinOptions::default()).await.expect("join");
-        let (sender, mut calls) = tokio::sync::mpsc::unbounded_channel();
-        let observed = Client::connect(&proxy.endpoint()).expect("connect").group(group.name());
-        let _subscription = observed.on_leader(move |leader, _| sender.send(leader).expect("the test listens"));
-        assert_eq!(in_time("the leader", calls.recv()).await, Some(Some(leader.id())));
-        proxy.cut_during(group.delete()).await.expect("delete");
-        assert_eq!(in_time("the vacancy", calls.recv()).await, Some(None));
     });
 }

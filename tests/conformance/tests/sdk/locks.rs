@@ -7,7 +7,6 @@ use coterie_conformance::harness::{SESSION_TIMEOUT_MS, start, start_cluster};
 use coterie_conformance::{Grpc, Primitives as _, Wire as _, eventually, run, shared_sidecars, unique_name};
 
 use crate::connect::{client, connect_patiently, in_time};
-use crate::proxy::Proxy;
 
 /// Waits until the state of a lock meets a condition.
 async fn wait_for_lock(lock: &Lock, what: &str, is: impl Fn(&LockInfo) -> bool) -> LockInfo {
@@ -140,31 +139,6 @@ fn a_lock_of_an_application_that_dies_is_released_at_once() {
         println!("the lock of a dead application was granted to the waiter after {:?}", killed.elapsed());
         assert!(next.token() > token && killed.elapsed() < Duration::from_millis(SESSION_TIMEOUT_MS));
         thread.join().expect("no panic");
-    });
-}
-
-#[test]
-fn a_broken_connection_loses_a_stream_lock_at_once_and_keeps_a_leased_lock() {
-    run(async {
-        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
-        let through = connect_patiently(&proxy.endpoint());
-        let (streamed, leased) = (through.lock(unique_name("sdk-streamed")), through.lock(unique_name("sdk-leased")));
-        let by_stream = streamed.acquire().await.expect("acquire");
-        let by_lease = leased.with_lease(Duration::from_secs(60)).acquire().await.expect("acquire");
-        let next = spawn_waiter(&client(1).await.lock(streamed.name()), 0).await;
-        proxy.cut();
-        assert_eq!(in_time("the client is notified", by_stream.lost()).await, LossReason::Disconnected);
-        assert!(!by_stream.is_held() && !next.is_finished(), "the holder is notified before the next grant");
-        let next = in_time("the waiter holds the lock", next).await.expect("no panic");
-        assert!(next.token() > by_stream.token());
-        assert!(tokio::time::timeout(Duration::from_millis(1), by_lease.lost()).await.is_err());
-        eventually("the lease is renewed over another connection", || async {
-            if by_lease.is_held() { Ok(()) } else { Err("not yet".to_owned()) }
-        })
-        .await;
-        let token = by_lease.token();
-        assert_eq!(leased.get(Consistency::Linearizable).await.expect("get").token, Some(token));
-        by_lease.release().await.expect("release");
     });
 }
 

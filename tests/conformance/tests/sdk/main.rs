@@ -13,7 +13,6 @@ mod locks;
 mod map_reads;
 mod maps;
 mod messages;
-mod proxy;
 mod runs;
 mod schedules;
 mod shards;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use coterie_client::{Group, GroupConfig, ScheduleOptions, Shard, ShardWorker};
-use coterie_conformance::{run, shared_sidecars, unique_name};
+use coterie_conformance::harness::{start, start_cluster};
+use coterie_conformance::{run, unique_name};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::connect::{becomes, client, code, connect_patiently, in_time};
-use crate::proxy::Proxy;
 
 /// The runs of a worker as they start. Each one's receiver fails when its future is dropped.
 type Runs = mpsc::UnboundedReceiver<(Shard, oneshot::Receiver<()>)>;
@@ -71,13 +71,13 @@ fn work_that_ignores_a_stop_is_dropped_after_the_release_timeout() {
 #[test]
 fn work_is_dropped_with_its_connection_and_starts_again_with_a_higher_token() {
     run(async {
-        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
-        let (worker, mut runs) =
-            endless_worker(&connect_patiently(&proxy.endpoint()).group(unique_name("sdk-shards")), 1);
+        let cluster = start_cluster().await;
+        let (worker, mut runs) = endless_worker(&connect_patiently(&cluster.endpoint(2)).group("shards"), 1);
         let worker = tokio::spawn(worker.run());
         let (first, run) = next("work starts", &mut runs).await;
 
-        proxy.cut();
+        cluster.kill(2).expect("kill");
+        start(&cluster, [2]).await;
         let (second, _) = next("work starts again", &mut runs).await;
         assert!(is_dropped(run) && !first.is_held());
         assert!(second.token() > first.token());

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use coterie_client::{Consistency, Lock, LossReason};
-use coterie_conformance::{run, shared_sidecars, unique_name};
+use coterie_client::{Consistency, Lock};
+use coterie_conformance::{run, unique_name};
 
-use crate::connect::{becomes, client, connect_patiently, in_time};
-use crate::proxy::Proxy;
+use crate::connect::{becomes, client};
 
 /// Waits until a lock has these numbers of shares, permits and waiters.
 async fn wait_for_lock(lock: &Lock, expected: (u32, u64, u32)) {
@@ -40,21 +39,5 @@ fn each_reader_holds_one_permit_until_it_is_dropped() {
 
         drop(readers);
         wait_for_lock(&lock, (0, 0, 0)).await;
-    });
-}
-
-#[test]
-fn a_broken_connection_ends_the_share_of_a_stream_but_not_that_of_a_lease() {
-    run(async {
-        let lock = client(0).await.lock(unique_name("sdk-share-cut"));
-        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
-        let semaphore = connect_patiently(&proxy.endpoint()).semaphore(lock.name(), 3);
-        let by_stream = semaphore.acquire(1).await.expect("acquire");
-        let by_lease = semaphore.with_lease(Duration::from_secs(60)).acquire(2).await.expect("acquire");
-        proxy.cut();
-        assert_eq!(in_time("the holder is notified", by_stream.lost()).await, LossReason::Disconnected);
-        wait_for_lock(&lock, (1, 2, 0)).await;
-        becomes("the lease is renewed", true, || async { Ok(by_lease.is_held()) }).await;
-        by_lease.release().await.expect("release");
     });
 }

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use coterie_client::{Change, Condition, Consistency, MapEventKind, SessionState};
-use coterie_conformance::{run, shared_sidecars, unique_name};
+use coterie_client::{Change, Condition, Consistency, MapEventKind};
+use coterie_conformance::{run, unique_name};
 
-use crate::connect::{client, code, connect_patiently, in_time};
-use crate::proxy::Proxy;
+use crate::connect::{client, code, in_time};
 
 #[test]
 fn a_transaction_makes_all_its_changes_at_one_revision_or_none() {
@@ -33,34 +32,6 @@ fn a_transaction_makes_all_its_changes_at_one_revision_or_none() {
         let found: Vec<_> = entries.iter().map(|entry| (entry.key.as_str(), entry.revision)).collect();
         assert_eq!(found, [("a", done.revision), ("stock", done.revision)]);
         assert!(map.read_with_expiry("a", Consistency::Linearizable).await.expect("read").1.at.is_some());
-    });
-}
-
-#[test]
-fn a_watch_delivers_each_transaction_whole_and_once_across_broken_connections() {
-    run(async {
-        const KEYS: usize = 8;
-        let map = client(0).await.map(unique_name("sdk-together"));
-        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
-        let mut watch = connect_patiently(&proxy.endpoint()).map(map.name()).watch("in/");
-        while let MapEventKind::Connection(_) = watch.next().await.expect("an event").expect("no error").kind {}
-        for round in 0..4 {
-            // Several times the window of a stream, so that a cut can fall inside the transaction.
-            let puts = (0..KEYS).map(|key| Change::put(format!("in/{key}"), vec![round; 64 * 1024]));
-            let done = map.transact([], puts.chain([Change::put("out", "")])).await.expect("transact");
-            proxy.cut();
-            let events = loop {
-                let batch = in_time("the transaction", watch.next_batch()).await.expect("a batch").expect("no error");
-                if !matches!(
-                    batch.events[0].kind,
-                    MapEventKind::Connection(SessionState::Live | SessionState::Suspended)
-                ) {
-                    break batch.events;
-                }
-            };
-            let found: Vec<_> = events.iter().map(|event| (event.revision, event.id.is_empty())).collect();
-            assert_eq!(found, (1..=KEYS).map(|number| (done.revision, number < KEYS)).collect::<Vec<_>>());
-        }
     });
 }
 

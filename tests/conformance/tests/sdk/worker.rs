@@ -9,8 +9,7 @@ use coterie_conformance::{run, unique_name};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::connect::{becomes, client, code, connect_patiently, in_time};
-use crate::proxy::Proxy;
+use crate::connect::{becomes, client, code, in_time};
 
 async fn group() -> Group {
     let group = client(0).await.group(unique_name("sdk-worker"));
@@ -117,22 +116,6 @@ fn a_dead_letter_has_the_last_error_and_a_redrive_restores_its_attempts() {
         }
         let letter = queue.dead_letters().next().await.expect("a dead letter").expect("list");
         assert!(letter.reason.starts_with("by hand é"), "{letter:?}");
-    });
-}
-
-#[test]
-fn a_broken_connection_cancels_the_running_handler_and_its_task_comes_again() {
-    run(async {
-        let group = group().await;
-        let proxy = Proxy::start(group.client().endpoint()).await;
-        let (worker, mut running) = held_worker(&connect_patiently(&proxy.endpoint()).group(group.name()), 1);
-        let _running = start(worker);
-        let submitted = group.queue("work").submit("").await.expect("submit");
-        let (_, mut reply) = in_time("a handler", running.recv()).await.expect("a handler");
-
-        proxy.cut_during(in_time("the handler is cancelled", reply.closed())).await;
-        let (task, _reply) = in_time("the redelivery", running.recv()).await.expect("a handler");
-        assert_eq!((task.id(), task.attempts_used()), (submitted.id(), 2));
     });
 }
 

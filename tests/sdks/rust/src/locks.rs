@@ -45,8 +45,12 @@ pub(crate) async fn run(call: &Call) -> Outcome {
 
 async fn acquire(call: &Call) -> Result<Option<Guard>, Error> {
     let (client, request) = (call.client()?, &call.request);
-    let (lock, shared) = (client.lock(&request.name), client.read_write_lock(&request.name));
-    let (semaphore, permits) = (client.semaphore(&request.name, request.limit), request.permits);
+    let (mut lock, mut shared) = (client.lock(&request.name), client.read_write_lock(&request.name));
+    let (mut semaphore, permits) = (client.semaphore(&request.name, request.limit), request.permits);
+    if let Some(ttl) = duration(request.ttl_ms) {
+        (lock, shared, semaphore) = (lock.with_lease(ttl), shared.with_lease(ttl), semaphore.with_lease(ttl));
+    }
+
     Ok(match (request.kind.as_str(), duration(request.wait_ms)) {
         ("semaphore", None) => Some(Guard::Share(semaphore.acquire(permits).await?)),
         ("semaphore", Some(Duration::ZERO)) => semaphore.try_acquire(permits).await?.map(Guard::Share),
