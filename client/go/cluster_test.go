@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -187,28 +188,27 @@ func awaitClosed(t *testing.T, what string, done <-chan struct{}) {
 	}
 }
 
-// faultProxy is a TCP proxy in front of a sidecar that injects network faults.
-type faultProxy struct {
-	endpoint       string
-	mu             sync.Mutex
-	changed        *sync.Cond
-	open           map[net.Conn]bool
-	silent         bool // holds back all traffic without closing connections
-	dropsResponses bool // discards traffic from the sidecar
-	rejects        bool // new connections are closed
-}
-
-func newFaultProxy(t *testing.T, sidecar int) *faultProxy {
+// startProxy forwards connections to the sidecar with this index. cut closes those that are open.
+// Only what is particular to Go needs it: tests/sdks has the scenarios of broken and silent connections.
+func startProxy(t *testing.T, sidecar int) (endpoint string, cut func()) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	proxy := &faultProxy{endpoint: "http://" + listener.Addr().String(), open: map[net.Conn]bool{}}
-	proxy.changed = sync.NewCond(&proxy.mu)
+	var open sync.Map // of net.Conn
+	cut = func() {
+		for connection := range open.Range {
+			_ = connection.(net.Conn).Close()
+		}
+	}
 	t.Cleanup(func() {
 		_ = listener.Close()
-		proxy.set(func() { proxy.rejects, proxy.silent = true, false })
-		proxy.cut()
+		cut()
 	})
+
+	forward := func(from, to net.Conn) {
+		_, _ = io.Copy(to, from)
+		_, _ = from.Close(), to.Close()
+	}
 	go func() {
 		for {
 			near, err := listener.Accept()
@@ -220,63 +220,12 @@ func newFaultProxy(t *testing.T, sidecar int) *faultProxy {
 				_ = near.Close()
 				continue
 			}
-			proxy.connect(near, far)
+			open.Store(near, nil)
+			go forward(near, far)
+			go forward(far, near)
 		}
 	}()
-	return proxy
-}
-
-func (p *faultProxy) connect(near, far net.Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.rejects {
-		_, _ = near.Close(), far.Close()
-		return
-	}
-	p.open[near], p.open[far] = true, true
-	go p.forward(near, far, func() bool { return false })
-	go p.forward(far, near, func() bool { return p.dropsResponses })
-}
-
-func (p *faultProxy) forward(from, to net.Conn, lost func() bool) {
-	defer func() { _, _ = from.Close(), to.Close() }()
-	buffer := make([]byte, 64<<10)
-	for {
-		count, err := from.Read(buffer)
-		p.mu.Lock()
-		for p.silent {
-			p.changed.Wait()
-		}
-		drop := lost()
-		p.mu.Unlock()
-		if err != nil {
-			return
-		}
-		if drop {
-			continue
-		}
-		if _, err := to.Write(buffer[:count]); err != nil {
-			return
-		}
-	}
-}
-
-// set changes the proxy's faults.
-func (p *faultProxy) set(change func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	change()
-	p.changed.Broadcast()
-}
-
-// cut closes all connections.
-func (p *faultProxy) cut() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for connection := range p.open {
-		_ = connection.Close()
-	}
-	clear(p.open)
+	return "http://" + listener.Addr().String(), cut
 }
 
 // mustFail requires an error with this code.

@@ -12,8 +12,8 @@ func TestAMapWatchYieldsTheEntriesAndThenEveryChange(t *testing.T) {
 	settings := dial(t, 0).Map(name(t))
 	_, err := settings.Put(within(t), "a/1", []byte("one"))
 	must(t, err)
-	proxy := newFaultProxy(t, 1)
-	next, stop := iter.Pull2(dialTo(t, proxy.endpoint).Map(name(t)).Watch(within(t), "a/"))
+	proxy, cut := startProxy(t, 1)
+	next, stop := iter.Pull2(dialTo(t, proxy).Map(name(t)).Watch(within(t), "a/"))
 	defer stop()
 	// changed returns the next change, skipping connection events.
 	changed := func() string {
@@ -31,7 +31,7 @@ func TestAMapWatchYieldsTheEntriesAndThenEveryChange(t *testing.T) {
 	if !ok || !whole.First || !whole.Last || len(whole.Entries) != 1 || string(whole.Entries[0].Value) != "one" {
 		t.Errorf("the watch started with %+v", event.Change)
 	}
-	proxy.cut()
+	cut()
 	_, err = settings.Put(within(t), "b", nil)
 	must(t, err)
 	revision, err := settings.Put(within(t), "a/2", nil)
@@ -46,23 +46,11 @@ func TestAMapWatchYieldsTheEntriesAndThenEveryChange(t *testing.T) {
 }
 
 func TestAWriteWithoutAnyResponseIsUnknown(t *testing.T) {
-	proxy := newFaultProxy(t, 0)
-	settings := dialTo(t, proxy.endpoint).Map(name(t))
-	_, err := settings.Put(within(t), "warm", nil)
-	must(t, err)
-	proxy.set(func() { proxy.dropsResponses = true })
+	client, batches := dialHolder(t)
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()
-	result := make(chan error)
-	go func() {
-		_, err := settings.Put(ctx, "key", nil)
-		result <- err
-	}()
-	near := dial(t, 0).Map(name(t))
-	eventually(t, "the write was applied", func() bool {
-		_, err := near.Get(within(t), "key")
-		return err == nil
-	})
+	result := inBackground(func() error { return errorOf(client.Map("map").Put(ctx, "key", nil)) })
+	awaitItem(t, batches)
 	cancel()
 	if err := <-result; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)

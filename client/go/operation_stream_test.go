@@ -234,10 +234,10 @@ func TestTheRejectionOfAWholeStreamReachesItsCallers(t *testing.T) {
 }
 
 func TestAGuardIsLostWithItsConnectionAndTheLockIsFree(t *testing.T) {
-	proxy := newFaultProxy(t, 0)
-	guard, err := dialTo(t, proxy.endpoint).Lock(name(t)).Acquire(within(t))
+	proxy, cut := startProxy(t, 0)
+	guard, err := dialTo(t, proxy).Lock(name(t)).Acquire(within(t))
 	must(t, err)
-	proxy.cut()
+	cut()
 	awaitClosed(t, "the holder learns of the loss", guard.Lost())
 	freeBeforeTheLeaseEnds(t, dial(t, 1).Lock(name(t)))
 	mustFail(t, guard.Release(within(t)), ErrTokenUnknown)

@@ -119,12 +119,13 @@ func TestEachLossIsLoggedOnceAndACloseIsNoLoss(t *testing.T) {
 		runWorker(t, worker)
 		awaitItem(t, handling)
 	}
-	closing, proxy := dial(t, 0), newFaultProxy(t, 1)
+	closing := dial(t, 0)
 	claimAll(closing, "closed-"+name(t))
 	must(t, closing.Close())
-	cutOff := dialTo(t, proxy.endpoint)
+	proxy, cut := startProxy(t, 1)
+	cutOff := dialTo(t, proxy)
 	claimAll(cutOff, name(t))
-	proxy.cut()
+	cut()
 
 	events := []string{"leadership lost group=", "shards lost group=", "lock lost lock=", "task lost group="}
 	for _, event := range events {
@@ -132,8 +133,8 @@ func TestEachLossIsLoggedOnceAndACloseIsNoLoss(t *testing.T) {
 	}
 	must(t, cutOff.Close())
 	for _, event := range events {
-		if cut, closed := logged.count(event+name(t)), logged.count(event+"closed-"); cut != 1 || closed != 0 {
-			t.Errorf("%q is logged %d times for a broken connection, and %d times for a close", event, cut, closed)
+		if broken, closed := logged.count(event+name(t)), logged.count(event+"closed-"); broken != 1 || closed != 0 {
+			t.Errorf("%q is logged %d times for a broken connection, and %d times for a close", event, broken, closed)
 		}
 	}
 }

@@ -125,13 +125,14 @@ func TestNeitherANilPointerAsErrorNorGoexitStallsAWorker(t *testing.T) {
 
 func TestAHandlerIsCancelledWhenItsTaskIsLostAndTheWorkerContinues(t *testing.T) {
 	queue, _ := queues(t)
-	proxy, finish := newFaultProxy(t, 1), make(chan struct{})
-	worker := dialTo(t, proxy.endpoint).Group(name(t)).Worker(WorkerOptions{Grace: -1, Logger: silent})
+	proxy, cut := startProxy(t, 1)
+	finish := make(chan struct{})
+	worker := dialTo(t, proxy).Group(name(t)).Worker(WorkerOptions{Grace: -1, Logger: silent})
 	started := handleUntil(worker, 1, finish)
 	runWorker(t, worker)
 	submitted := submitTyped(t, NewTypedQueue[int, int](queue, nil), 0)
 	first := awaitItem(t, started)
-	proxy.cut()
+	cut()
 	awaitItem(t, started)
 	mustFail(t, context.Cause(first), ErrTaskUnknown) // it has ended before the next one began
 	close(finish)

@@ -207,9 +207,7 @@ func TestADelayedWriteStaysWithinTheDeduplicationWindow(t *testing.T) {
 }
 
 func TestACallWithoutASidecarIsUnreachable(t *testing.T) {
-	proxy := newFaultProxy(t, 0)
-	proxy.set(func() { proxy.rejects = true })
-	client := dialTo(t, proxy.endpoint)
+	client := dialTo(t, "unix:"+t.TempDir()+"/none")
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	_, err := client.Map(name(t)).Put(ctx, "key", nil)
