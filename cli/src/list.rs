@@ -34,11 +34,12 @@ impl From<Args> for ListOptions {
 
 /// Runs `coterie groups`.
 pub async fn groups(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
-    let groups = client.list_groups(&args.into()).await?;
     if format == Format::Json {
+        let groups = client.list_groups(&args.into()).await?;
         return Ok(format.result("", &groups.iter().map(crate::group::json::group).collect())?);
     }
 
+    let groups = client.list_group_outlines(&args.into()).await?;
     let failing = shard_failures(client, &groups).await;
 
     let mut table = table(&["NAME", "PARTITION GROUP", "MEMBERS", "LEADER", "TERM", FAILING_SHARDS]);
@@ -92,7 +93,7 @@ pub async fn queues(client: &Client, group: Option<String>, args: Args, format: 
     let options = ListOptions::from(args);
     let queues = client.list_queues(group.as_deref(), &options).await?;
     if let Some(name) = group.filter(|name| queues.is_empty() && !name.is_empty()) {
-        let groups = client.list_groups(&ListOptions { prefix: name.clone(), ..options }).await?;
+        let groups = client.list_group_outlines(&ListOptions { prefix: name.clone(), ..options }).await?;
         anyhow::ensure!(
             groups.iter().any(|group| group.name == name),
             "there is no group `{name}`; `coterie groups` lists them"

@@ -81,6 +81,8 @@ const (
 	ErrCanceled Code = "canceled"
 	// ErrProtocol means that the sidecar's response lacks a required field.
 	ErrProtocol Code = "protocol"
+	// ErrIncomplete means that a write to a large group is applied, but reading the group afterwards failed.
+	ErrIncomplete Code = "incomplete"
 	// ErrTaskFailed means that the submitted task became a dead letter.
 	ErrTaskFailed Code = "task_failed"
 	// ErrLeadershipEnded means that the member lost leadership or was asked to release it. It is the cause of the

@@ -124,7 +124,7 @@ func (g *Group) completing(ctx context.Context) func(*wire.Group, error) (GroupI
 		info, err := g.complete(ctx, changed, Linearizable)
 		if err != nil {
 			message := "the change is applied, but reading its group failed: " + err.Error()
-			return info, &Error{Code: ErrUnknown, Message: message, Retry: RetryNever}
+			return info, &Error{Code: ErrIncomplete, Message: message, Retry: RetryNever}
 		}
 		return info, nil
 	}

@@ -30,7 +30,7 @@ pub(super) async fn read(client: &Client, status: &Status) -> Option<FailingWork
 }
 
 async fn failing_groups(client: &Client) -> Option<Vec<Value>> {
-    let mut groups = client.list_groups(&ListOptions::default()).await.ok()?;
+    let mut groups = client.list_group_outlines(&ListOptions::default()).await.ok()?;
     groups.retain(|group| !group.members.is_empty());
     let failures: Vec<_> = list::shard_failures(client, &groups).await.into_iter().collect::<Option<_>>()?;
 

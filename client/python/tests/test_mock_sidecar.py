@@ -64,6 +64,9 @@ class MockSidecar:
     async def get_group(self, request: bytes, context: Any) -> bytes:
         return v1.Group(members=[v1.Member(metadata={"key": "x" * 16_000})] * 300).SerializeToString()
 
+    async def step_down(self, request: bytes, context: Any) -> bytes:
+        return v1.Group(name="workers", next_page="first").SerializeToString()
+
     async def create_map(self, request: bytes, context: Any) -> bytes:
         if UUID(dict(context.invocation_metadata())["coterie-request-id"]).int >> 80 < NEXT_NUMBER:
             metadata = ("coterie-code", "expired"), ("coterie-next-number", str(NEXT_NUMBER))
@@ -99,7 +102,10 @@ def mock() -> MockSidecar:
 @pytest_asyncio.fixture(loop_scope="module")
 async def client(mock: MockSidecar) -> AsyncIterator[Client]:
     services: dict[str, dict[str, Any]] = {
-        "Groups": {"Get": grpc.unary_unary_rpc_method_handler(mock.get_group)},
+        "Groups": {
+            "Get": grpc.unary_unary_rpc_method_handler(mock.get_group),
+            "StepDown": grpc.unary_unary_rpc_method_handler(mock.step_down),
+        },
         "Maps": {
             "Create": grpc.unary_unary_rpc_method_handler(mock.create_map),
             "EndEphemeral": grpc.unary_unary_rpc_method_handler(mock.end_ephemeral),
@@ -142,6 +148,24 @@ async def test_concurrent_calls_share_a_batch_and_a_timeout_and_send_the_token(
     assert [len(batch.operations) for batch in mock.batches] == [3]
     assert all(put.timeout_ms % 100 == 0 for put in mock.sent("put"))
     assert mock.tokens == ["Bearer secret"]
+
+
+async def test_a_write_whose_large_group_cannot_be_read_is_reported_as_applied(
+    client: Client, mock: MockSidecar
+) -> None:
+    mock.respond["get_group"] = lambda _: failure("group_unknown")
+    with pytest.raises(Error, match=r"incomplete: the change is applied.*group_unknown") as raised:
+        await client.group("workers").step_down()
+    assert raised.value.retry == "never"
+
+
+async def test_a_listing_skips_a_large_group_that_is_deleted_before_its_pages_are_read(
+    client: Client, mock: MockSidecar
+) -> None:
+    listed = v1.ListGroupsResponse(groups=[v1.Group(name="large", next_page="first"), v1.Group(name="small")])
+    mock.respond["list_groups"] = lambda _: v1.Result(list_groups=listed)
+    mock.respond["get_group"] = lambda _: failure("group_unknown")
+    assert [group.name for group in await client.groups()] == ["small"]
 
 
 async def test_a_result_that_is_too_large_for_the_stream_is_read_with_a_unary_call(

@@ -92,16 +92,8 @@ pub struct LookAlikeNames {
 impl Client {
     /// Lists groups.
     pub async fn list_groups(&self, options: &ListOptions) -> Result<Vec<GroupInfo>, Error> {
-        let listed: Vec<v1::Group> = all_pages(|after| async move {
-            let ListOptions { partition_group, prefix } = options.clone();
-            let message = v1::ListGroupsRequest { partition_group, prefix, after, limit: PAGE_SIZE, paged: true };
-            let page = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
-            Ok((page.groups, page.next_after))
-        })
-        .await?;
-
         let mut groups = Vec::new();
-        for item in listed {
+        for item in self.list_group_items::<v1::Group>(options).await? {
             let group = self.group(&item.name).in_partition_group(&item.partition_group);
             match group.complete(item, Consistency::Linearizable).await {
                 Err(error) if error.code() == "group_unknown" => {}
@@ -109,6 +101,21 @@ impl Client {
             }
         }
         Ok(groups)
+    }
+
+    /// Lists groups like [`Client::list_groups`], but does not read the members' metadata of a group above 1 MiB.
+    pub async fn list_group_outlines(&self, options: &ListOptions) -> Result<Vec<GroupInfo>, Error> {
+        self.list_group_items(options).await
+    }
+
+    async fn list_group_items<T: From<v1::Group>>(&self, options: &ListOptions) -> Result<Vec<T>, Error> {
+        all_pages(|after| async move {
+            let ListOptions { partition_group, prefix } = options.clone();
+            let message = v1::ListGroupsRequest { partition_group, prefix, after, limit: PAGE_SIZE, paged: true };
+            let page = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
+            Ok((page.groups, page.next_after))
+        })
+        .await
     }
 
     /// Lists maps.

@@ -33,7 +33,8 @@ pub enum Error {
         /// Why the connection failed.
         reason: String,
     },
-    /// The sidecar or the cluster rejected the request. Nothing was applied.
+    /// The sidecar or the cluster rejected the request. Nothing was applied, except with the code `incomplete`: there
+    /// a write to a large group is applied, and reading the group afterwards failed.
     #[error("{}: {}", .0.code, .0.message)]
     Refused(Refusal),
     /// A write was sent, but its outcome is unknown: it may have been applied, or may still be.
@@ -117,7 +118,7 @@ pub(crate) enum CallKind {
 
 impl Error {
     /// Returns the stable error code: the sidecar's, or one of `endpoint_invalid`, `unreachable`, `unknown`,
-    /// `task_failed`, `deadline_exceeded`, `disconnected` and `protocol`.
+    /// `incomplete`, `task_failed`, `deadline_exceeded`, `disconnected` and `protocol`.
     pub fn code(&self) -> &str {
         match self {
             Self::Endpoint { .. } => "endpoint_invalid",

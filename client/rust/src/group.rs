@@ -103,7 +103,7 @@ impl Group {
     ) -> Result<GroupInfo, Error> {
         let read = self.complete(self.write(call, message).await?, Consistency::Linearizable).await;
         read.map_err(|error| {
-            Error::rejected("unknown", format!("the change is applied, but reading its group failed: {error}"))
+            Error::rejected("incomplete", format!("the change is applied, but reading its group failed: {error}"))
         })
     }
 

@@ -23,6 +23,7 @@ export interface RequestId {
  * | `closed` | The client was closed. |
  * | `not_leader` | The member does not lead. |
  * | `not_owner` | The work on a shard must stop. |
+ * | `incomplete` | A write to a large group is applied, but reading the group afterwards failed. |
  * | `task_failed` | The submitted task became a dead letter. The message is the reason. |
  */
 export class CoterieError extends Error {

@@ -68,6 +68,11 @@ const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
         "its reads wait",
     ),
     (
+        "WATCH_OPENS_MAX",
+        "The watches of maps that a sidecar opens at once at members, and as many of other kinds.",
+        "the others wait",
+    ),
+    (
         "ASSURED_WATCHES",
         "The watches of maps that a member serves to each sidecar when it is short of memory.",
         "`limit_reached`",

@@ -31,6 +31,7 @@ class Error(Exception):
     | `closed` | The client was closed. |
     | `forked` | The lock, membership or stream belongs to the process from which this one was forked. |
     | `not_leader` | `Member.fence` was called on a member that does not lead. |
+    | `incomplete` | A write to a large group is applied, but reading the group afterwards failed. |
     | `task_failed` | The submitted task became a dead letter. The message is the reason. |
 
     `retry` says whether a retry can succeed: `now`, `later` or `never`. `message` is for people, and its wording may

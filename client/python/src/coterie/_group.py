@@ -75,7 +75,7 @@ class Group(Handle):
         try:
             return group_from_wire(await complete(self.connection, changed))
         except Error as error:
-            raise Error("unknown", f"the change is applied, but reading its group failed: {error}") from error
+            raise Error("incomplete", f"the change is applied, but reading its group failed: {error}") from error
 
     async def members(self) -> tuple[MemberInfo, ...]:
         """Reads the members, in join order."""

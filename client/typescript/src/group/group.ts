@@ -311,7 +311,7 @@ export class Group extends Handle {
     if (!changed.nextPage) return changed;
     return readGroup(this.connection, this.address, options).catch((error: unknown) => {
       if (!(error instanceof CoterieError)) throw error;
-      throw new CoterieError("unknown", `the change is applied, but reading its group failed: ${error.message}`);
+      throw new CoterieError("incomplete", `the change is applied, but reading its group failed: ${error.message}`);
     });
   }
 

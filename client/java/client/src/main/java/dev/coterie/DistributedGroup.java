@@ -265,7 +265,7 @@ public final class DistributedGroup {
     return caller.run(route, scope -> caller.call(scope, route, request).thenCompose(changed ->
         GroupPages.complete(caller, scope, changed, Wire.Consistency.CONSISTENCY_LINEARIZABLE).exceptionally(error -> {
           String cause = Errors.unwrap(error).getMessage();
-          throw Errors.permanent("unknown", "the change is applied, but reading its group failed: " + cause);
+          throw Errors.permanent("incomplete", "the change is applied, but reading its group failed: " + cause);
         })), GroupInfo::of);
   }
 
