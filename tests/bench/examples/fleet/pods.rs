@@ -69,9 +69,7 @@ impl Fleet {
 
     fn configure_client(&self) -> Result<usize> {
         let (name, timeout_ms) = (format!("workers-{:016}", self.started), self.session_timeout_ms);
-        Ok(self
-            .cluster
-            .add(&name, &name, |_, builder| builder.profile(Profile::Client).session_timeout_ms(timeout_ms))?)
+        self.cluster.add(&name, &name, |_, builder| builder.profile(Profile::Client).session_timeout_ms(timeout_ms))
     }
 
     pub(crate) fn channel(&self, index: usize) -> Result<Channel> {
