@@ -326,7 +326,7 @@ ifneq ($(KUBERNETES),no)
 endif
 endif
 
-test-released: needs-cargo needs-go ## the previous release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-sdks ## the previous release's manual, SDKs, configuration files and manifests against this tree
 	$(BUILD)
 	tests/released/run.sh $(RELEASED) $(if $(filter yes,$(SHORT)),-m 'not long')
 

@@ -10,10 +10,9 @@ mod page;
 use page::{Block, Language, Page};
 
 fn main() -> io::Result<()> {
-    for path in page::READMES {
-        println!("cargo::rerun-if-changed=../../{path}");
+    for path in page::READMES.into_iter().chain(["docs"]) {
+        println!("cargo::rerun-if-changed={}", page::manual_root().join(path).display());
     }
-    println!("cargo::rerun-if-changed=../../docs");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let pages = Page::manual()?;
     let (mixed, plain): (Vec<_>, Vec<_>) = pages.iter().partition(|page| page.marker("mixed").is_some());

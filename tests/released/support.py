@@ -1,6 +1,5 @@
 """The two trees that the tests compare, and how they run programs."""
 
-import json
 import os
 import re
 import subprocess
@@ -11,8 +10,8 @@ PRESENT = Path(__file__).parents[2]
 CACHE = PRESENT / "target/test-released"
 RELEASED = CACHE / "tree"
 """The released commit, as run.sh extracts it."""
-COMMIT = os.environ["COTERIE_RELEASED"]
 PROGRAMS = Path(os.environ["COTERIE_BIN"])
+CARGO = os.environ.get("CARGO", "cargo")
 
 
 def environment(**variables: str) -> dict[str, str]:
@@ -31,31 +30,6 @@ def run(*command: str | Path, cwd: Path = PRESENT, env: Mapping[str, str] = {}, 
         line = " ".join(map(str, command))
         raise AssertionError(f"`{line}` exited with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done.stdout
-
-
-def build_example(name: str, *, env: Mapping[str, str] = {}) -> Path:
-    """Builds an example of the Cargo package in rust/, and returns its program."""
-    cargo = [os.environ.get("CARGO", "cargo"), "build"]
-    # Without `--workspace`, the dependencies would have other features and be compiled again.
-    selection = ["--workspace", "--features=coterie-released/examples", f"--example={name}"]
-    output = run(*cargo, *selection, "--message-format=json-render-diagnostics", env=env)
-
-    messages = map(json.loads, output.splitlines())
-    (program,) = (message["executable"] for message in messages if message.get("executable"))
-    return Path(program)
-
-
-def assert_worker_leads_and_leaves(*command: str | Path, endpoint: str) -> None:
-    """Runs an example worker until it leads, and stops it with SIGTERM."""
-    env = environment(COTERIE_ENDPOINT=endpoint)
-    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as worker:
-        try:
-            assert worker.stdout is not None
-            assert any("leads in term" in line for line in worker.stdout), "the worker ended before it led"
-            worker.terminate()
-            assert worker.wait() == 0
-        finally:
-            worker.kill()
 
 
 def code_blocks(page: Path, language: str) -> list[str]:

@@ -36,7 +36,7 @@ def test_a_file_is_accepted(name: str, tmp_path: Path) -> None:
     check(FILES[name], tmp_path)
 
 
-def prerequisites(key: str) -> dict[str, str]:
+def prerequisites(key: str) -> dict[str, str]:  # noqa: PLR0911
     """Returns the settings without which the example of `key` is invalid."""
     table, _, name = key.rpartition(".")
     if table == "cluster.members.<name>":

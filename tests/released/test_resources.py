@@ -11,7 +11,7 @@ import yaml
 
 import exclusions
 from schemas import Schema, differences
-from support import PRESENT, RELEASED, build_example, run
+from support import CARGO, PRESENT, RELEASED, run
 
 
 def definitions(tree: Path) -> dict[str, Schema]:
@@ -53,7 +53,9 @@ def test_no_field_is_gone_or_narrowed() -> None:
 
 @pytest.fixture(scope="module")
 def admit() -> Path:
-    return build_example("admit")
+    # Without `--workspace`, the dependencies would have other features and be compiled again.
+    run(CARGO, "build", "--workspace", "--features=coterie-released/examples", "--example=admit")
+    return PRESENT / "target/debug/examples/admit"
 
 
 @pytest.mark.parametrize("resource", list(manifests()), ids=lambda r: f"{r['kind']} {r['metadata']['name']}")

@@ -9,6 +9,9 @@
 //! cargo test -p coterie-manual --test mixed                       # needs all four
 //! ```
 //!
+//! `tests/released` runs an earlier manual. `COTERIE_MANUAL` names its tree when this crate is compiled. `COTERIE_MANUAL_SDKS`
+//! names the tree of the SDKs other than Rust's.
+//!
 //! # Writing a page
 //!
 //! Every fence names its language. Every shell block (`console`, `sh`, `bash`, `shell`) is either run here, or names the

@@ -12,6 +12,11 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
+/// Returns the tree whose pages are read.
+pub fn manual_root() -> PathBuf {
+    option_env!("COTERIE_MANUAL").map_or_else(root, PathBuf::from)
+}
+
 /// A language whose blocks can be run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
@@ -87,7 +92,7 @@ impl Page {
 
     /// Reads the page at `path` from the root of the repository.
     pub fn read(path: &str) -> io::Result<Self> {
-        Ok(Self::parse(path, &fs::read_to_string(root().join(path))?))
+        Ok(Self::parse(path, &fs::read_to_string(manual_root().join(path))?))
     }
 
     /// Splits `source` into prose and blocks.
@@ -179,7 +184,7 @@ fn parse_markers(line: &str) -> Option<Vec<(String, String)>> {
 
 /// Adds the Markdown files below `directory`, which is empty or ends with a slash.
 fn find_markdown(directory: &str, paths: &mut Vec<String>) -> io::Result<()> {
-    for entry in fs::read_dir(root().join(directory))? {
+    for entry in fs::read_dir(manual_root().join(directory))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         // Build output, virtual environments and tool caches hold the pages of other projects.

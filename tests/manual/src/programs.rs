@@ -6,7 +6,7 @@ mod typescript;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fs, io};
+use std::{env, fs, io};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -45,6 +45,11 @@ func withClient(body func(context.Context, *coterie.Client) error) func() {
 func main() { snippets[os.Args[1]]() }
 "#;
 
+/// Returns the tree whose SDKs the snippets use.
+fn sdk_root() -> PathBuf {
+    env::var_os("COTERIE_MANUAL_SDKS").map_or_else(root, PathBuf::from)
+}
+
 /// Builds all Go snippets into one program in `directory`, and returns its path. It takes a snippet's name as its argument.
 pub fn build_go(directory: &Path) -> Result<PathBuf> {
     recreate(directory)?;
@@ -55,7 +60,7 @@ pub fn build_go(directory: &Path) -> Result<PathBuf> {
         }
     }
     // The same commands as in docs/install.md.
-    let replace = format!("coterie.dev/client/go={}", root().join("client/go").canonicalize()?.display());
+    let replace = format!("coterie.dev/client/go={}", sdk_root().join("client/go").canonicalize()?.display());
     for arguments in [
         &["mod", "init", "snippets"][..],
         &["mod", "edit", "-require", "coterie.dev/client/go@v0.0.0", "-replace", &replace],
@@ -94,8 +99,8 @@ pub fn build_python(directory: &Path) -> Result<PathBuf> {
         }
     }
     // The SDK's test script creates the virtual environment. With this argument it runs no test.
-    run(Command::new(root().join("client/python/test.sh")).arg("--version"))?;
-    Ok(root().join("target/python/venv/bin/python"))
+    run(Command::new(sdk_root().join("client/python/test.sh")).arg("--version"))?;
+    Ok(sdk_root().join("target/python/venv/bin/python"))
 }
 
 /// Returns the command that runs the snippet `name`, after [`build_python`] has returned `python` for `directory`.

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use super::{install_libraries, recreate, run};
-use crate::page::{Language, Page, root};
+use super::{install_libraries, recreate, run, sdk_root};
+use crate::page::{Language, Page};
 
 /// What a snippet may use without importing it.
 const IMPORTS: &str =
@@ -25,7 +25,7 @@ pub struct JavaSnippets {
 impl JavaSnippets {
     /// Builds the SDK, and compiles all snippets below `project`.
     pub fn build(project: &Path) -> Result<Self> {
-        run(&mut Command::new(root().join("client/java/build.sh")))?;
+        run(&mut Command::new(sdk_root().join("client/java/build.sh")))?;
 
         let mut maven = Command::new("mvn");
         maven.args(["--batch-mode", "--quiet", "dependency:copy-dependencies"]);
@@ -54,7 +54,7 @@ impl JavaSnippets {
     }
 
     fn class_path(&self) -> String {
-        let sdk = root().join("target/java/coterie-client.jar");
+        let sdk = sdk_root().join("target/java/coterie-client.jar");
         format!("{0}:{1}:{0}/../target/dependency/*", self.directory.display(), sdk.display())
     }
 

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::{install_libraries, recreate, run};
-use crate::page::{Language, Page, root};
+use super::{install_libraries, recreate, run, sdk_root};
+use crate::page::{Language, Page};
 
 /// What precedes a snippet that creates no client.
 const PRELUDE: &str = "import { Client } from \"@coterie/client\";\nawait using client = Client.fromEnv();\n";
@@ -23,7 +23,7 @@ pub struct TypeScriptSnippets {
 impl TypeScriptSnippets {
     /// Builds the SDK, and compiles all snippets below `project`.
     pub fn build(project: &Path) -> Result<Self> {
-        let sdk = root().join("client/typescript");
+        let sdk = sdk_root().join("client/typescript");
         run(&mut Command::new(sdk.join("build.sh")))?;
 
         let mut npm = Command::new("npm");

@@ -1,0 +1,1 @@
+STEPS: list[tuple[str, str, str]] = []
