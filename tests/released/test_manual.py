@@ -1,16 +1,16 @@
-"""The released manual holds for this tree, once its reader has taken the steps of the changelog. tests/manual runs it."""
+"""The released manual holds for this tree, once its reader has taken the steps of the changelog."""
 
 from pathlib import Path
 
 import pytest
 
 from support import CARGO, PRESENT, RELEASED, run
-from upgrade_steps import STEPS
+from upgrade_steps import OTHER_OUTPUTS, REQUIRED_STEPS
 
 
 @pytest.fixture(scope="module", autouse=True)
 def upgraded_manual() -> None:
-    for page, released, upgraded in STEPS:
+    for page, released, upgraded in REQUIRED_STEPS + OTHER_OUTPUTS:
         text = (RELEASED / page).read_text()
         assert released in text, f"{page} does not show `{released}`"
         (RELEASED / page).write_text(text.replace(released, upgraded))

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 
 pub use self::java::JavaSnippets;
 pub use self::typescript::TypeScriptSnippets;
-use crate::page::{Language, Page, root};
+use crate::page::{Language, Page, manual_root, root};
 
 /// The packages that a Go snippet may use without importing them.
 const GO_PACKAGES: [&str; 7] = ["errors", "fmt", "log", "os/signal", "strconv", "syscall", "time"];
@@ -124,7 +124,7 @@ fn python_file(snippet: &str) -> String {
 
 /// Copies the `manifests` of `language` to `project` and runs `install` there, unless that was done for the same ones.
 fn install_libraries(language: &str, manifests: &[&str], project: &Path, install: &mut Command) -> Result<()> {
-    let source = root().join("tests/manual").join(language);
+    let source = manual_root().join("tests/manual").join(language);
     let wanted = manifests.iter().map(|name| fs::read_to_string(source.join(name))).collect::<io::Result<String>>()?;
     let stamp = project.join("installed");
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {

@@ -28,12 +28,18 @@ impl TypeScriptSnippets {
 
         let mut npm = Command::new("npm");
         npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
-        install_libraries("typescript", &["package.json", "package-lock.json", "tsconfig.json"], project, &mut npm)?;
+        install_libraries("typescript", &["package.json", "package-lock.json"], project, &mut npm)?;
+        // The compiler is the SDK's, and so are its settings.
+        fs::copy(sdk_root().join("tests/manual/typescript/tsconfig.json"), project.join("tsconfig.json"))?;
 
         let directory = project.join("snippets");
         recreate(&directory)?;
-        fs::create_dir_all(directory.join("node_modules/@coterie"))?;
-        symlink(&sdk, directory.join("node_modules/@coterie/client"))?;
+        // Through a link, the SDK would find its own copies of the libraries that it shares with the application.
+        let package = directory.join("node_modules/@coterie/client");
+        fs::create_dir_all(package.join("node_modules"))?;
+        symlink(sdk.join("node_modules/protobufjs"), package.join("node_modules/protobufjs"))?;
+        run(Command::new("cp").args(["-R", "dist", "package.json"]).arg(package).current_dir(&sdk))?;
+
         for page in Page::manual()? {
             for (name, block) in page.snippets(Language::TypeScript) {
                 let prelude = if block.text.contains(" client = ") { "" } else { PRELUDE };
