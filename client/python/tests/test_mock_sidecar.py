@@ -64,9 +64,6 @@ class MockSidecar:
     async def get_group(self, request: bytes, context: Any) -> bytes:
         return v1.Group(members=[v1.Member(metadata={"key": "x" * 16_000})] * 300).SerializeToString()
 
-    async def step_down(self, request: bytes, context: Any) -> bytes:
-        return v1.Group(name="workers", next_page="first").SerializeToString()
-
     async def create_map(self, request: bytes, context: Any) -> bytes:
         if UUID(dict(context.invocation_metadata())["coterie-request-id"]).int >> 80 < NEXT_NUMBER:
             metadata = ("coterie-code", "expired"), ("coterie-next-number", str(NEXT_NUMBER))
@@ -102,10 +99,7 @@ def mock() -> MockSidecar:
 @pytest_asyncio.fixture(loop_scope="module")
 async def client(mock: MockSidecar) -> AsyncIterator[Client]:
     services: dict[str, dict[str, Any]] = {
-        "Groups": {
-            "Get": grpc.unary_unary_rpc_method_handler(mock.get_group),
-            "StepDown": grpc.unary_unary_rpc_method_handler(mock.step_down),
-        },
+        "Groups": {"Get": grpc.unary_unary_rpc_method_handler(mock.get_group)},
         "Maps": {
             "Create": grpc.unary_unary_rpc_method_handler(mock.create_map),
             "EndEphemeral": grpc.unary_unary_rpc_method_handler(mock.end_ephemeral),
@@ -153,6 +147,7 @@ async def test_concurrent_calls_share_a_batch_and_a_timeout_and_send_the_token(
 async def test_a_write_whose_large_group_cannot_be_read_is_reported_as_applied(
     client: Client, mock: MockSidecar
 ) -> None:
+    mock.respond["step_down"] = lambda _: v1.Result(step_down=v1.Group(name="workers", next_page="first"))
     mock.respond["get_group"] = lambda _: failure("group_unknown")
     with pytest.raises(Error, match=r"incomplete: the change is applied.*group_unknown") as raised:
         await client.group("workers").step_down()
