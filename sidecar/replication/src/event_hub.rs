@@ -24,20 +24,22 @@ use tokio::sync::Notify;
 use self::audience::Audience;
 pub use self::backlog::Backlog;
 pub use self::encoded_event::{EncodedEvent, Encoding};
-use self::key_index::KeyIndex;
 use self::removals::Removals;
+use self::ring_index::RingIndex;
 
 mod audience;
 mod backlog;
 mod encoded_event;
-mod key_index;
 mod removals;
+mod ring_index;
 mod shard_audience;
 
 /// The most entries that a resuming watch has checked for changes. The state is locked meanwhile.
 const CHECKED_ENTRIES_MAX: usize = 10_000;
-/// The most events that a resuming prefix watch scans. It finds earlier ones in a [`KeyIndex`].
+/// The most events that a resuming watch scans without a [`RingIndex`].
 const SCANNED_EVENTS_MAX: usize = 64;
+/// The most events that the index may lack. Each resuming watch scans them.
+const UNINDEXED_EVENTS_MAX: usize = EVENTS_KEPT / 8;
 
 /// An item of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,8 +68,8 @@ pub(crate) struct EventHub {
     budget: Budget,
     /// What events have charged to the budget since the last call of [`EventHub::shed`].
     charged_bytes: usize,
-    /// By map. They last until the next call of [`EventHub::tidy`].
-    key_indexes: BTreeMap<Primitive, KeyIndex>,
+    /// It lasts until the next call of [`EventHub::tidy`].
+    index: RingIndex,
     removals: Removals,
     /// The newest event at the last call of [`EventHub::drop_aged`].
     aged: EventId,
@@ -196,7 +198,7 @@ impl EventHub {
     /// Bounds the ring by the replica's share of memory, from the next event on, and frees what other watchers need.
     pub(crate) fn tidy(&mut self, share_bytes: usize) {
         self.bytes_max = share_bytes.min(EVENTS_BYTES_MAX);
-        self.key_indexes.clear();
+        self.index = RingIndex::default();
         self.shed();
     }
 
@@ -273,7 +275,7 @@ impl EventHub {
         self.aged = EventId::default();
         self.bytes = 0;
         self.floor = floor_at(revision);
-        self.key_indexes.clear();
+        self.index = RingIndex::default();
         self.removals = Removals::after(self.floor);
         self.watchers.values_mut().for_each(Audience::reset);
     }
@@ -321,28 +323,21 @@ impl EventHub {
 
         let mut events = Vec::new();
         // A quiet watch has the position of its last event, however many others have followed.
-        if let WatchScope::Prefix(prefix) = scope
-            && self.ring.len() - from > SCANNED_EVENTS_MAX
-        {
-            let index = self.key_index(of);
-            let (ids, up_to) = (index.find(prefix), index.up_to);
-            let position = |id| self.ring.binary_search_by_key(&id, |event| event.id).ok();
-            events.extend(ids.into_iter().filter(is_new).filter_map(position).map(|at| Arc::clone(&self.ring[at])));
-            from = from.max(self.ring.partition_point(|event| event.id <= up_to));
+        if self.ring.len() - from > SCANNED_EVENTS_MAX {
+            if self.ring.len() - self.indexed_events() > UNINDEXED_EVENTS_MAX {
+                self.index = RingIndex::new(&self.ring);
+            }
+            events = self.index.find(&self.ring, of, scope, self.ring[from].id);
+            from = from.max(self.indexed_events());
         }
-        events.extend(self.ring.range(from..).filter(|it| it.primitive == *of && scope.may_include(it)).cloned());
+        events.extend(self.ring.range(from..).filter(|event| event.primitive == *of).cloned());
+        events.retain(|event| scope.may_include(event));
         Some(events)
     }
 
-    /// Returns an index of a map that lacks only the newest events of the ring.
-    fn key_index(&mut self, map: &Primitive) -> &KeyIndex {
-        let lacking = |index: &KeyIndex| self.ring.len() - self.ring.partition_point(|event| event.id <= index.up_to);
-        if self.key_indexes.get(map).is_none_or(|index| lacking(index) > EVENTS_KEPT / 8) {
-            let newest = self.ring.back().map_or(self.floor, |newest| newest.id);
-            let events = self.ring.iter().filter(|event| event.primitive == *map);
-            self.key_indexes.insert(map.clone(), KeyIndex::new(events, newest));
-        }
-        &self.key_indexes[map]
+    /// Returns how many of the ring's oldest events the index has.
+    fn indexed_events(&self) -> usize {
+        self.ring.partition_point(|event| event.id <= self.index.up_to)
     }
 
     /// Returns whether a scope is known to have had no event after `after`, whatever the ring has dropped.
@@ -441,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_watch_resumes_with_the_events_that_a_scan_of_the_ring_finds() {
+    fn a_watch_resumes_with_the_events_that_a_scan_of_the_ring_finds() {
         let maps = ["m", "other"].map(|name| Primitive::from(&MapName::from(name)));
         let (mut hub, machine) = (EventHub::new(None, Budget::default()), Machine::new(0));
         for revision in 1..=3 * EVENTS_KEPT as u64 {
@@ -453,7 +448,8 @@ mod tests {
             hub.publish(vec![event]);
 
             if revision % 97 == 0 {
-                let scope = WatchScope::of_prefix(&(revision % 30).to_string());
+                let prefix = WatchScope::of_prefix(&(revision % 30).to_string());
+                let scope = if revision % 4 == 0 { WatchScope::Whole } else { prefix };
                 let after = hub.ring[revision as usize * 31 % hub.ring.len()].id;
                 let concerns =
                     |it: &&Arc<EncodedEvent>| it.id > after && it.primitive == maps[0] && scope.may_include(it);
@@ -461,7 +457,28 @@ mod tests {
                 assert_eq!(hub.since(&maps[0], &scope, after, &machine), Some(expected));
             }
         }
-        assert!(hub.key_indexes.contains_key(&maps[0]));
+        assert!(hub.indexed_events() > 0);
+    }
+
+    #[test]
+    fn after_the_first_resume_a_watch_looks_only_at_the_events_that_concern_it() {
+        let [busy, quiet] = ["busy", "quiet"].map(|name| Primitive::from(&MapName::from(name)));
+        let (own_key, other_key, machine) = ("own".into(), "other".into(), Machine::new(0));
+        let prefix = WatchScope::of_prefix("own");
+
+        for (map, scope) in [(&busy, &prefix), (&quiet, &prefix), (&quiet, &WatchScope::Whole)] {
+            let mut hub = EventHub::new(None, Budget::default());
+            hub.publish((1..=2).map(|revision| deletion(revision, map, &own_key)).collect());
+            hub.publish((3..=EVENTS_KEPT as u64).map(|revision| deletion(revision, &busy, &other_key)).collect());
+            let (after, missed) = (hub.ring[0].id, Some(vec![hub.ring[1].clone()]));
+            hub.since(&busy, &WatchScope::of_prefix("first"), after, &machine);
+
+            // The watch would get each of these, if it looked at it.
+            for event in hub.ring.range_mut(2..) {
+                *event = Arc::new(EncodedEvent::new(deletion(event.id.revision.0, map, &own_key)));
+            }
+            assert_eq!(hub.since(map, scope, after, &machine), missed);
+        }
     }
 
     #[test]
