@@ -1,5 +1,6 @@
 //! Sidecars whose wall clocks are wrong.
 
+use std::fs::File;
 use std::sync::Arc;
 
 use coterie_core::command::{Command, Envelope};
@@ -74,6 +75,11 @@ async fn write_to_management(node: &Node) -> Result<(), Rejection> {
 #[tokio::test]
 async fn a_member_with_a_wrong_clock_is_named_and_neither_stops_nor_dates_a_write() {
     let (folder, clocks) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| SkippingClock::new()));
+    let log = folder.path().join("log");
+    let subscriber = tracing_subscriber::fmt().with_writer(File::create(&log).unwrap()).with_ansi(false).finish();
+    let _logging = tracing::subscriber::set_default(subscriber);
+    let is_logged = |text: String| std::fs::read_to_string(&log).unwrap().contains(&text);
+
     let nodes = begin_three_in(folder.path(), clocks.each_ref().map(env_with)).await;
     let (client, client_port) = begin_client(coterie_env::real(), "pod", &nodes[0].0, 5_000).await;
     until_upgraded(&client).await;
@@ -81,8 +87,10 @@ async fn a_member_with_a_wrong_clock_is_named_and_neither_stops_nor_dates_a_writ
     // Whichever member leads has a wrong clock in one of the turns.
     for ((node, port), (clock, ahead_ms)) in nodes.iter().zip(clocks.iter().zip([HOUR_MS, -HOUR_MS, 24 * HOUR_MS])) {
         clock.set_wall_ahead(ahead_ms);
-        let wrong = [v1::WrongClock { member: node.sidecar().name().0.clone(), ahead_seconds: ahead_ms / 1_000 }];
+        let (member, ahead_seconds) = (&node.sidecar().name().0, ahead_ms / 1_000);
+        let wrong = [v1::WrongClock { member: member.clone(), ahead_seconds }];
         until(|| [&client, node].iter().all(|observer| observer.status().wrong_clocks == wrong)).await;
+        assert!(is_logged(format!("clock differs from the majority member={member} ahead_seconds=")));
 
         for port in [*port, client_port] {
             put(port, None).await.unwrap();
@@ -94,6 +102,7 @@ async fn a_member_with_a_wrong_clock_is_named_and_neither_stops_nor_dates_a_writ
 
         clock.set_wall_ahead(0);
         until(|| nodes.iter().all(|(node, _)| node.status().wrong_clocks.is_empty())).await;
+        assert!(is_logged(format!("clock no longer counts as wrong member={member}")));
     }
 }
 

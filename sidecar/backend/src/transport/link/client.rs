@@ -469,18 +469,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_is_notified_when_a_message_is_cancelled() {
-        let link = Link::new(Fork::default(), Budget::default());
-        let mut outbound = connect(&link).await;
-        let message = || Body::Message(peer::Message::default());
-        // The peer is not notified of a message that was never sent.
-        assert!(tokio::time::timeout(SOON, link.call(message(), LONG)).await.is_err());
-        let (frames, cancelled) =
-            tokio::join!(sent(&mut outbound), tokio::time::timeout(SOON, link.call(message(), LONG)));
-        assert!(cancelled.is_err() && frames.len() == 1);
-        let notices = sent(&mut outbound).await;
-        assert_eq!(notices[0].id, frames[0].id);
-        assert!(matches!(notices[..], [Frame { body: Some(Body::AppendStreamClosed(_)), .. }]), "{notices:?}");
+    async fn a_peer_is_notified_when_a_message_or_a_read_is_cancelled() {
+        for call in [Body::Message(peer::Message::default()), Body::Query(peer::QueryRequest::default())] {
+            let link = Link::new(Fork::default(), Budget::default());
+            let mut outbound = connect(&link).await;
+            // The peer is not notified of a call that was never sent.
+            assert!(tokio::time::timeout(SOON, link.call(call.clone(), LONG)).await.is_err());
+            let (frames, cancelled) =
+                tokio::join!(sent(&mut outbound), tokio::time::timeout(SOON, link.call(call, LONG)));
+            assert!(cancelled.is_err() && frames.len() == 1);
+            let notices = tokio::time::timeout(LONG, sent(&mut outbound)).await.unwrap();
+            assert_eq!(notices[0].id, frames[0].id);
+            assert!(matches!(notices[..], [Frame { body: Some(Body::AppendStreamClosed(_)), .. }]), "{notices:?}");
+        }
     }
 
     #[tokio::test]

@@ -616,6 +616,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_waiting_read_whose_caller_has_given_up_is_not_served() {
+        let mut link = Link::with_answers_of(limits::LINK_ANSWERS_BYTES_MAX);
+        link.send([(1, read())]).await;
+        until(|| link.fake.reads.load(Ordering::Relaxed) == 1).await;
+
+        // That answer fills the queue, so these reads wait.
+        let given_up = (2, Body::AppendStreamClosed(AppendStreamClosed::default()));
+        link.send([(2, read()), (3, read()), given_up, (4, keep_alive())]).await;
+        until(|| link.fake.keep_alives.load(Ordering::Relaxed) == 1).await;
+
+        let mut answered = Vec::new();
+        while !answered.contains(&3) {
+            let frames = link.answers.next().await.expect("the link goes on").expect("without an error").frames;
+            answered.extend(frames.iter().filter(|frame| frame.body.is_some()).map(|frame| frame.id));
+        }
+        assert_eq!((answered, link.fake.reads.load(Ordering::Relaxed)), (vec![4, 1, 3], 2));
+    }
+
+    #[tokio::test]
     async fn a_message_of_more_frames_than_a_link_takes_ends_it() {
         let mut link = Link::open();
         let frame = |id| Frame { id, body: Some(keep_alive()) };
