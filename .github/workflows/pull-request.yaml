@@ -44,6 +44,8 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.target }}
+      - if: matrix.target == 'test-clients'
+        run: sudo apt-get update && sudo apt-get install -y --no-install-recommends libfaketime
       - run: make ${{ matrix.target }}
 
   docs:

@@ -1,19 +1,17 @@
 """Steps the wall clock of each example application under load."""
 
-import platform
 import time
 from contextlib import closing
 from email.utils import parsedate_to_datetime
 from http.client import HTTPConnection
-from pathlib import Path
 
 from coterie import sync
+from fake_clock import FakeClock
 
 from load import Load
 from pod import HOST, PATIENCE, wait_until
 
 HOUR = 3_600
-FAKETIME = Path(f"/usr/lib/{platform.machine()}-linux-gnu/faketime/libfaketimeMT.so.1")
 
 
 def hours_ahead(pod):
@@ -24,21 +22,8 @@ def hours_ahead(pod):
 
 
 def test_a_wrong_clock_fails_no_request_and_costs_no_leadership(start_pod, tmp_path):
-    assert FAKETIME.exists(), "libfaketime is missing: sudo apt-get install --no-install-recommends libfaketime"
-    clock = tmp_path / "clock"
-
-    def set_clock(hours):
-        (tmp_path / "next").write_text(f"{hours:+}h")
-        (tmp_path / "next").replace(clock)
-
-    set_clock(hours=-3)
-    pod = start_pod(
-        LD_PRELOAD=str(FAKETIME),
-        FAKETIME_TIMESTAMP_FILE=str(clock),
-        FAKETIME_NO_CACHE="1",
-        FAKETIME_DONT_FAKE_MONOTONIC="1",
-        FAKETIME_FORCE_MONOTONIC_FIX="0",
-    )
+    clock = FakeClock(tmp_path, hours=-3)
+    pod = start_pod(**clock.variables)
     load = Load()
     load.add(pod)
 
@@ -49,7 +34,7 @@ def test_a_wrong_clock_fails_no_request_and_costs_no_leadership(start_pod, tmp_p
 
         with load.running():
             for hours in (-3, 5, -24, 0):
-                set_clock(hours)
+                clock.set(hours=hours)
                 wait_until(lambda hours=hours: hours_ahead(pod) == hours, "the application's clock has stepped")
                 load.burst(60)
 

@@ -111,6 +111,10 @@ class Client(Handle):
         """Returns `name` and `ready`."""
         return self._call("client.queues", group=group)
 
+    def wall_clock_ms(self) -> Call[int]:
+        """Returns the Unix time of the driver's process."""
+        return self._call("clock.now")
+
     def shard_of(self, key: str, count: int) -> Call[int]:
         return self._call("shard.of", key=key, count=count)
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from proxy import Proxy
 
@@ -60,9 +62,9 @@ class World:
     async def connect(self, endpoint: str, *, timeout_ms: int = TIMEOUT_MS) -> Client:
         return await Client.connect(self.driver, endpoint, timeout_ms)
 
-    async def spawn(self, endpoint: str | None = None) -> Client:
+    async def spawn(self, endpoint: str | None = None, *, command: Sequence[str | Path] | None = None) -> Client:
         """Returns a client in a process of its own, to pause or kill. Default: the third sidecar."""
-        driver = await Driver.start(self.language.run)
+        driver = await Driver.start(command or self.language.run)
         self._cleanup.push_async_callback(driver.kill)
         return await Client.connect(driver, endpoint or self.sidecars[2].api, TIMEOUT_MS)
 

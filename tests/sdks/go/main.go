@@ -107,6 +107,7 @@ var clientCalls = table{
 		})
 		return result, err
 	},
+	"clock.now": func(*call) (any, error) { return time.Now().UnixMilli(), nil },
 	"handle.forget": func(c *call) (any, error) {
 		objects.Delete(c.Handle)
 		return nil, nil

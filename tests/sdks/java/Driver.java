@@ -62,6 +62,7 @@ final class Driver {
       case "client.queues" -> request.each(request.client().catalog().queues(request.text("group"), ""),
           queue -> Map.of("name", queue.name(), "ready", queue.ready()));
       case "policy.run" -> request.policy().run(() -> attempt(request));
+      case "clock.now" -> System.currentTimeMillis();
       case "handle.forget" -> {
         Request.forget(request.number("handle"));
         yield null;

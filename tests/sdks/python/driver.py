@@ -93,6 +93,9 @@ class Call:
         if not (answer := objects[self["handle"]]).cancelled():
             answer.set_result(self)
 
+    def clock_now(self) -> int:
+        return time.time_ns() // 1_000_000
+
     def handle_forget(self) -> None:
         objects.pop(self["handle"], None)
 

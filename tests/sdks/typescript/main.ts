@@ -18,6 +18,7 @@ const calls: Calls = {
   "client.connect": (_, args) => keep(new Client(args.endpoint, pick(args, "timeoutMs"))),
   "client.status": (call) => call.client.status(call.options()),
   "client.close": (call) => call.object<Client>().close(),
+  "clock.now": () => Date.now(),
   "handle.forget": (_, args) => forget(args.handle),
   "callback.return": (call, args) => call.object<(answer: Arguments) => void>()(args),
   "policy.run": (call, args) => {

@@ -11,7 +11,7 @@ mod shards;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use coterie_client::{Client, ClientOptions, Error, ListOptions, Refusal, RequestId, Retry};
 use serde_json::{Value, json};
@@ -96,6 +96,7 @@ async fn run(call: &Arc<Call>) -> Outcome {
             };
             request.retry.clone().unwrap_or_default().policy().run(attempt).await?
         }
+        "clock.now" => json!(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()),
         "handle.forget" => {
             call.forget();
             Value::Null
