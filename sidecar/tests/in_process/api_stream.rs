@@ -2,11 +2,12 @@
 
 use crate::common::Sidecar;
 use crate::common::operations::Operations;
+use coterie_core::limits::WATCHES_MAX;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::v1::{consume_response, group_event, join_stream_response, receive_response};
-use coterie_sidecar::base::limits::WAITS_MAX;
+use coterie_sidecar::base::limits::{WAITING_ACQUIRES_MAX, WAITS_MAX};
 
 const GROUP: &str = "workers";
 
@@ -31,6 +32,19 @@ async fn joined(sidecar: &Sidecar) -> (Operations, u64) {
 fn submit(value: &'static str) -> Request {
     let value = value.into();
     Request::Submit(v1::SubmitRequest { group: group(), queue: "mail".to_owned(), value, ..Default::default() })
+}
+
+/// Sends operations that do not time out while a test fills a limit.
+async fn send_patiently(stream: &Operations, ids: impl IntoIterator<Item = u64>, request: &Request) {
+    let operation = |id| v1::Operation { id, timeout_ms: 60_000, request: Some(request.clone()), ..Default::default() };
+    let operations = ids.into_iter().map(operation).collect();
+    stream.sender.send(v1::OperationBatch { operations }).await.unwrap();
+}
+
+#[track_caller]
+fn assert_refused(response: Response, code: &str, limit: &str) {
+    let Response::Failure(failure) = response else { panic!("it was admitted: {response:?}") };
+    assert!(failure.code == code && failure.message.contains(limit), "{failure:?}");
 }
 
 async fn task(stream: &mut Operations, id: u64) -> v1::Task {
@@ -281,6 +295,33 @@ async fn a_wait_beyond_the_limit_is_rejected_and_other_calls_continue() {
     let put = v1::PutRequest { map: map(), key: "other".to_owned(), ..Default::default() };
     assert!(matches!(stream.call(4, Request::Put(put)).await, Response::Put(_)));
     drop((stream, streams));
+    sidecar.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_acquire_beyond_the_limit_is_rejected_with_the_limit() {
+    let sidecar = Sidecar::start().await;
+    let (mut stream, _) = joined(&sidecar).await;
+    let hold = v1::AcquireRequest { lock: "nightly".to_owned(), ttl_ms: 600_000, ..Default::default() };
+    assert!(matches!(stream.call(2, Request::Acquire(hold.clone())).await, Response::Acquire(_)));
+
+    let wait = Request::Acquire(v1::AcquireRequest { wait_ms: 600_000, ..hold });
+    send_patiently(&stream, (10..).take(WAITING_ACQUIRES_MAX), &wait).await;
+    assert_refused(stream.call(3, wait).await, "overloaded", "8192 acquires with wait_ms");
+    drop(stream);
+    sidecar.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_beyond_the_limit_is_rejected_with_the_limit() {
+    let sidecar = Sidecar::start().await;
+    let (mut stream, _) = joined(&sidecar).await;
+    let watch = Request::Watch(v1::WatchMapRequest { map: "quiet".to_owned(), ..Default::default() });
+
+    // The membership counts as one watch.
+    send_patiently(&stream, (10..).take(WATCHES_MAX - 1), &watch).await;
+    assert_refused(stream.call(2, watch).await, "limit_reached", "10000 watches");
+    drop(stream);
     sidecar.node.stop().await;
 }
 

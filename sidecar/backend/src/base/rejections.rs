@@ -52,3 +52,18 @@ pub(crate) fn check_answer_size(bytes: usize, answers: &Budget) -> Result<(), Re
     );
     Err(Rejection::new(ErrorCode::TooLarge, message))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_beyond_its_limit_is_too_large() {
+        let unbounded = Budget::default();
+        check_answer_size(ANSWER_BYTES_MAX, &unbounded).unwrap();
+
+        let rejection = check_answer_size(ANSWER_BYTES_MAX + 1, &unbounded).unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::TooLarge);
+        assert!(rejection.message.contains("allows 64 MiB"), "{rejection}");
+    }
+}

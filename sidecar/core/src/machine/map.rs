@@ -413,3 +413,34 @@ fn check_task_fence(task: Option<&Fence>, key: &str, current: Option<&Entry>) ->
         _ => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Command, Envelope, MapOp};
+    use crate::limits::SHARD_FENCES_MAX;
+    use crate::machine::Machine;
+    use crate::machine::tests::assert_limit_reached;
+
+    /// Returns the rejection of a shard owner's put. The totals are set, because a million commands take too long.
+    fn rejected_put(totals: Maps) -> Rejection {
+        let apply = |machine: &mut Machine, command| {
+            let revision = Revision(machine.revision().0 + 1);
+            machine.apply(revision, 1_000, &Envelope { request: None, command }).unwrap().outcome
+        };
+        let mut machine = Machine::new(0);
+        apply(&mut machine, Command::RaiseVersion(version::MACHINE_VERSION)).unwrap();
+        machine.maps = totals;
+
+        let fence = Fence { source: FenceSource::of_shard("data".into(), &"crew".into(), 0), token: 1 };
+        let op = MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::Always };
+        apply(&mut machine, Command::FencedMap { name: "m".into(), fence, op }).unwrap_err()
+    }
+
+    #[test]
+    fn entries_and_shard_fences_of_a_partition_are_bounded() {
+        assert_limit_reached(&rejected_put(Maps { entries: ENTRIES_MAX, ..Maps::default() }), ENTRIES_MAX);
+        let fenced = Maps { shard_fences: SHARD_FENCES_MAX, ..Maps::default() };
+        assert_limit_reached(&rejected_put(fenced), SHARD_FENCES_MAX);
+    }
+}

@@ -536,6 +536,16 @@ mod tests {
     }
 
     #[test]
+    fn a_large_request_beyond_the_budget_is_overloaded() {
+        let requests = Budget::new(coterie_core::limits::TRAFFIC_BYTES_MAX);
+        let _in_flight = requests.charge(requests.size());
+
+        let rejection = admit_body(&requests, &mut requests.charge(0), SMALL_BYTES + 1).unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::Overloaded);
+        assert!(rejection.message.contains("requests in flight fill the 32 MiB"), "{rejection}");
+    }
+
+    #[test]
     fn d12_an_unknown_consistency_is_rejected_by_name() {
         assert_eq!(read_kind(0), Ok(ReadKind::Linearizable));
         assert_eq!(read_kind(2), Ok(ReadKind::Stale));

@@ -270,6 +270,20 @@ mod tests {
         ended.await.unwrap();
     }
 
+    #[tokio::test]
+    async fn http_1_headers_beyond_their_limit_get_status_431() {
+        let (routes, _) = endless();
+        let server = Server::new(&coterie_env::real::real(), &routes, &Shutdown::default());
+        let (mut client, accepted) = tokio::io::duplex(2 * HTTP_1_BUFFER_BYTES);
+        tokio::spawn(async move { serve_connection(&server, accepted).await });
+
+        let unfinished = format!("GET / HTTP/1.1\r\nHost: x\r\nNotes: {}", "x".repeat(HTTP_1_BUFFER_BYTES));
+        client.write_all(unfinished.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 431"), "{response}");
+    }
+
     fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
         let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
         [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()

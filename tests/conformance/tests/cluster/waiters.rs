@@ -6,7 +6,7 @@ use coterie_cli::local::LocalCluster;
 use coterie_conformance::harness::{connect, grpc};
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::wire::primitives::{acquire, put};
-use coterie_conformance::{Grpc, Http, Primitives as _, Wire, eventually, run};
+use coterie_conformance::{Failure, Grpc, Http, Primitives as _, Wire, eventually, run};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -39,6 +39,11 @@ async fn stall(cluster: &LocalCluster, route: &str) -> Vec<TcpStream> {
     answers.next().await.expect("there are requests").expect("an answer");
     drop(answers);
     stalled
+}
+
+#[track_caller]
+fn assert_overloaded(failure: &Failure, limit: &str) {
+    assert!(failure.code == "overloaded" && failure.message.contains(limit), "{failure}");
 }
 
 async fn holders_get_past_waiters<W: Wire>() {
@@ -80,7 +85,7 @@ fn claims_are_renewed_and_released_while_stalled_requests_take_every_slot() {
         let member = http.join("crew", JoinParams::lease(MINUTE_MS)).await.expect("join").member.expect("a member").id;
 
         let _puts = stall(&cluster, "PUT /v1/maps/m/entries/k").await;
-        assert_eq!(grpc.put(put("m", "k", "1")).await.expect_err("no slot is free").code, "overloaded");
+        assert_overloaded(&grpc.put(put("m", "k", "1")).await.expect_err("no slot is free"), "1024 requests");
 
         http.renew_lock("lock", token).await.expect("renew");
         grpc.renew("crew", member).await.expect("renew");
@@ -99,13 +104,13 @@ fn renewals_have_slots_of_their_own_and_no_more() {
 
         let _puts = stall(&cluster, "PUT /v1/maps/m/entries/k").await;
         let _releases = stall(&cluster, "POST /v1/locks/other/release").await;
-        assert_eq!(grpc.release_lock("lock", token).await.expect_err("no slot is free").code, "overloaded");
+        assert_overloaded(&grpc.release_lock("lock", token).await.expect_err("no slot is free"), "2048 requests");
         http.renew_lock("lock", token).await.expect("renew");
         grpc.renew_lock("lock", token).await.expect("renew");
         http.renew("crew", member).await.expect("renew");
         grpc.renew("crew", member).await.expect("renew");
 
         let _renewals = stall(&cluster, "POST /v1/locks/other/renew").await;
-        assert_eq!(grpc.renew_lock("lock", token).await.expect_err("no slot is free").code, "overloaded");
+        assert_overloaded(&grpc.renew_lock("lock", token).await.expect_err("no slot is free"), "1024 renewals");
     });
 }

@@ -153,7 +153,7 @@ all_wires! {
         a.put(put(&map, "permanent", "v")).await.expect("put");
         let cases = [
             (a.put(put_for(&map, "k", 99)).await.map(|_| ()), ["is 99", "choose 100 to"]),
-            (a.put(put_for(&map, "k", u64::MAX)).await.map(|_| ()), ["is 18446744073709551615", "choose 100 to"]),
+            (a.put(put_for(&map, "k", u64::MAX)).await.map(|_| ()), ["is 18446744073709551615", "choose 100 to 31622400000"]),
             (a.touch(touch(&map, "permanent", 1)).await.map(|_| ()), ["is 1", "choose 100 to"]),
             (a.touch(touch(&map, "permanent", 0)).await.map(|_| ()), ["has no time to live", "give one"]),
         ];

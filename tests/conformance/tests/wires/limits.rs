@@ -22,8 +22,7 @@ all_wires! {
         let [a, ..] = clients::<W>().await;
         let params = JoinParams { metadata: BTreeMap::from([("x".to_owned(), "x".repeat(17 << 10))]), ..JoinParams::default() };
         let failure = a.join(&unique_name("metadata"), params).await.expect_err("16 KiB at most");
-        assert!(matches!(failure.code.as_str(), "too_large" | "invalid_argument"), "{failure}");
-        assert!(failure.message.contains("16") && failure.message.contains("metadata"), "{failure}");
+        failure.assert_rejects("too_large", "metadata", &["within 16384 bytes"]);
     }
 
     async fn an_unknown_group_is_named<W: Wire>() {
@@ -105,7 +104,7 @@ fn grpc_a_request_of_2_or_100_mb_is_rejected_and_the_process_survives() {
             let failure = a.join(&unique_name("large"), params).await.expect_err("too large");
             assert_eq!((failure.code.as_str(), failure.retry.as_str()), ("too_large", "never"), "{failure}");
             assert_eq!(failure.status, "OutOfRange", "{failure}");
-            assert!(failure.message.contains("limit"), "{failure}");
+            assert!(failure.message.contains("limit") && failure.message.contains("1048576"), "{failure}");
             assert_still_running(&a).await;
         }
     });
@@ -122,7 +121,7 @@ fn http_a_request_of_2_or_100_mb_is_rejected_before_its_body_and_the_process_sur
             assert!(head.contains("connection: close"), "{head}");
             let words = (problem["code"].as_str(), problem["retry"].as_str());
             assert_eq!(words, (Some("too_large"), Some("never")), "{problem}");
-            assert!(problem["detail"].as_str().is_some_and(|detail| detail.len() > 10), "{problem}");
+            assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("1048576 bytes")), "{problem}");
             assert_still_running(&a).await;
         }
     });

@@ -132,7 +132,7 @@ all_wires! {
             ("shards", "is 0", near.take_shards(group, id, unbalanced(0)).await.err()),
             ("shards", "4096", near.take_shards(group, id, unbalanced(4_097)).await.err()),
             ("shards", "is 0", near.join(group, without_count).await.err()),
-            ("rebalance_delay_ms", "choose", near.take_shards(group, id, endless_delay).await.err()),
+            ("rebalance_delay_ms", "choose 0 to 3600000", near.take_shards(group, id, endless_delay).await.err()),
             ("member", "is missing", near.self_shards(group, 0, 0).await.err()),
             ("shards", "no token", near.release_shards(group, id, &[without_token]).await.err()),
             ("shards", "below 4096", near.release_shards(group, id, &[impossible]).await.err()),

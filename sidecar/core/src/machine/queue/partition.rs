@@ -238,3 +238,18 @@ impl Queues {
         Err(limit_reached(format!("{problem}; purge dead letters, or submit it again when some are done")))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::tests::assert_limit_reached;
+
+    /// The total is set, because a million commands take too long.
+    #[test]
+    fn tasks_of_a_partition_are_bounded() {
+        let usage = QueueUsage { tasks: TASKS_MAX - 1, ..QueueUsage::default() };
+        let queues = Queues { usage, ..Queues::default() };
+        queues.check_capacity(1, 0).unwrap();
+        assert_limit_reached(&queues.check_capacity(2, 0).unwrap_err(), TASKS_MAX);
+    }
+}

@@ -287,6 +287,7 @@ fn d11_a_client_whose_clock_is_far_ahead_is_rejected_with_the_offset() {
     let rejection = partition.probe(request(1, NOW_MS + CLIENT_CLOCK_AHEAD_MS_MAX + 1, 1)).unwrap_err();
     assert_eq!(rejection.code, ErrorCode::InvalidArgument);
     assert!(rejection.message.contains("300001 ms ahead"), "{rejection}");
+    assert!(rejection.message.contains("at most 300000 ms"), "{rejection}");
     partition.now_ms += 1;
     partition.probe(request(1, NOW_MS + CLIENT_CLOCK_AHEAD_MS_MAX + 1, 1)).expect("the rejection was not stored");
 }

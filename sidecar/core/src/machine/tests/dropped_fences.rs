@@ -54,7 +54,7 @@ fn s39_any_number_of_readers_shut_out_their_predecessors_and_leave_room_for_writ
     for writer in READ_FENCES_OF_MAP_MAX..FENCES_OF_MAP_MAX {
         partition.ok(write("prices", &holder(1_000 + writer), 1));
     }
-    assert_eq!(partition.rejected(write("prices", &leader(), 1)).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(write("prices", &leader(), 1)), FENCES_OF_MAP_MAX);
     partition.ok(fenced("prices", &leader(), 1, MapOp::RecordFence));
 }
 
@@ -123,7 +123,7 @@ fn a_lock_for_each_job_is_rejected_at_the_limit_until_the_oldest_tokens_have_had
         partition.unwitnessed(None, fenced("m", &holder(job), 6, MapOp::Drop)).unwrap();
     }
     let further = || write("m", &holder(FENCES_MAX), 1);
-    assert_eq!(partition.rejected(further()).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(further()), FENCES_MAX);
     assert!(!partition.machine.are_entries_due(partition.now_ms + DROPPED_FENCE_KEPT_MS - 1));
 
     partition.now_ms += DROPPED_FENCE_KEPT_MS;

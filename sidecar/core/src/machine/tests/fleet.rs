@@ -1,7 +1,9 @@
 //! Many pods that come and go.
 
 use super::*;
-use crate::limits::{ACTIVE_CLIENTS_MAX, CLIENTS_MAX, DEADLINE_MS_MAX, GROUP_MEMBERS_MAX, RESULT_AGE_MS_MAX};
+use crate::limits::{
+    ACTIVE_CLIENTS_MAX, CLIENTS_MAX, DEADLINE_MS_MAX, GROUP_MEMBERS_DEFAULT, GROUP_MEMBERS_MAX, RESULT_AGE_MS_MAX,
+};
 use crate::machine::dedup::FLOORS_KEPT;
 
 /// Lets the retry window pass without a request, as the leader's timers do.
@@ -86,15 +88,21 @@ fn from_version_8_a_group_of_ten_thousand_can_make_room_for_a_surge() {
     assert_eq!(partition.rejected(allow(12_500)).message, "config.max_members: is 12500; choose 1 to 10000");
 
     partition.ok(Command::RaiseVersion(version::LARGE_GROUPS));
-    assert_eq!(partition.rejected(allow(GROUP_MEMBERS_MAX + 1)).code, ErrorCode::InvalidArgument);
-    partition.ok(allow(GROUP_MEMBERS_MAX));
+    let beyond = Rejection::new(ErrorCode::InvalidArgument, "config.max_members: is 16001; choose 1 to 16000");
+    assert_eq!(partition.rejected(allow(GROUP_MEMBERS_MAX + 1)), beyond);
 
     let (metadata, zone, presence) = (BTreeMap::new(), String::new(), Presence::Stream);
     let join = op("workers", GroupOp::JoinBrief { session, metadata, zone, presence, candidate: true });
-    for _ in 0..GROUP_MEMBERS_MAX {
+    for _ in 0..GROUP_MEMBERS_DEFAULT {
         partition.unwitnessed(None, join.clone()).unwrap();
     }
-    assert_eq!(partition.unwitnessed(None, join).unwrap_err().code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.unwitnessed(None, join.clone()).unwrap_err(), GROUP_MEMBERS_DEFAULT);
+
+    partition.unwitnessed(None, allow(GROUP_MEMBERS_MAX)).unwrap();
+    for _ in GROUP_MEMBERS_DEFAULT..GROUP_MEMBERS_MAX {
+        partition.unwitnessed(None, join.clone()).unwrap();
+    }
+    assert_limit_reached(&partition.unwitnessed(None, join).unwrap_err(), GROUP_MEMBERS_MAX);
     partition.assert_restorable();
 }
 

@@ -93,7 +93,7 @@ fn a_queue_with_a_recent_key_is_not_evicted_for_a_new_one() {
         partition.ok(submit_to(number, ending_at_once("once")));
     }
     let further = || submit_to(QUEUES_MAX, keyed(""));
-    assert_eq!(partition.rejected(further()).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(further()), QUEUES_MAX);
     assert!(matches!(partition.ok(submit_to(0, keyed("once"))), Reply::DuplicateTask(_)));
 
     pass(&mut partition, KEY_KEPT_MS);
@@ -107,7 +107,7 @@ fn at_the_limit_of_keys_a_new_one_is_rejected_until_an_old_one_expires() {
     let fitting = KEYS_OF_PARTITION_BYTES_MAX / NAME_BYTES_MAX;
     assert!((0..fitting).all(|number| is_new(&mut partition, long(number))));
 
-    assert_eq!(partition.rejected(submit_to(1, long(fitting))).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(submit_to(1, long(fitting))), KEYS_OF_PARTITION_BYTES_MAX);
     assert!(!is_new(&mut partition, long(0)), "a duplicate needs no room");
     assert!(is_new(&mut partition, keyed("")), "nor does a task without a key");
 

@@ -136,7 +136,7 @@ fn invalid_keys_values_and_page_sizes_are_rejected_with_the_field() {
     for (command, field) in [
         (put("m", "", "v"), "key: is empty"),
         (put("m", "a\nb", "v"), "key: contains a control character"),
-        (put("m", &long, "v"), "key: has 1025 bytes"),
+        (put("m", &long, "v"), "key: has 1025 bytes; shorten it to 1024"),
         (delete("m", "", Condition::Always), "key: is empty"),
         (put("a/b", "k", "v"), "map: contains `/`"),
     ] {
@@ -146,10 +146,14 @@ fn invalid_keys_values_and_page_sizes_are_rejected_with_the_field() {
     }
     let value = vec![0; VALUE_BYTES_MAX + 1].into();
     let rejection = partition.rejected(map("m", MapOp::Put { key: "k".into(), value, condition: Condition::Always }));
-    assert_eq!(rejection.code, ErrorCode::TooLarge);
+    assert_eq!(
+        rejection,
+        Rejection::new(ErrorCode::TooLarge, "value: has 1048577 bytes; keep it within 1048576 bytes")
+    );
     for limit in [0, 1_001] {
         let query = Query::Entries { map: "m".into(), prefix: String::new(), after: String::new(), limit };
-        assert!(partition.machine.query(&query).unwrap_err().message.starts_with("limit: is "));
+        let expected = Rejection::new(ErrorCode::InvalidArgument, format!("limit: is {limit}; choose 1 to 1000"));
+        assert_eq!(partition.machine.query(&query).unwrap_err(), expected);
     }
 }
 

@@ -163,6 +163,14 @@ impl Partition {
     }
 }
 
+/// Asserts that a rejection is `limit_reached`, and that the limit is one of the numbers in its message.
+#[track_caller]
+pub(super) fn assert_limit_reached(rejection: &Rejection, limit: impl ToString) {
+    let limit = limit.to_string();
+    assert_eq!(rejection.code, ErrorCode::LimitReached, "{rejection}");
+    assert!(rejection.message.split(|c: char| !c.is_ascii_digit()).any(|it| it == limit), "{rejection} lacks {limit}");
+}
+
 /// Returns the machine's snapshot.
 fn chunks(machine: &Machine) -> Vec<Vec<u8>> {
     machine.image().chunks().collect()

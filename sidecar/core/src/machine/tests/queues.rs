@@ -391,7 +391,7 @@ fn bad_submissions_name_the_field() {
     let none = partition.rejected(queue(QueueOp::Submit(Submission { attempts_max: 0, ..submission("") })));
     assert!(none.message.starts_with("max_attempts: "), "{none}");
     let much = partition.rejected(queue(QueueOp::Credit { consumer, credit: CREDIT_MAX + 1 }));
-    assert!(much.message.starts_with("credit: "), "{much}");
+    assert_eq!(much, Rejection::new(ErrorCode::InvalidArgument, "credit: is 257; choose up to 256"));
     let gone = partition.rejected(queue(QueueOp::Credit { consumer: ConsumerId(1_000), credit: 1 }));
     assert_eq!(gone.code, ErrorCode::ConsumerUnknown);
 }
@@ -522,11 +522,15 @@ fn two_submissions_under_one_key_are_one_task_also_when_it_has_ended() {
 fn times_out_of_range_name_the_field() {
     let (mut partition, _) = partition();
     for (times, field) in [
-        (TaskTimes { delay_ms: TASK_TIME_MS_MAX + 1, ..TaskTimes::default() }, "delay_ms: "),
+        (
+            TaskTimes { delay_ms: TASK_TIME_MS_MAX + 1, ..TaskTimes::default() },
+            "delay_ms: is 31622400001; choose up to 31622400000",
+        ),
         (TaskTimes { retention_ms: u64::MAX, ..TaskTimes::default() }, "retention_ms: "),
-        (TaskTimes { hold_ms: 999, ..TaskTimes::default() }, "hold_ms: "),
+        (TaskTimes { hold_ms: 999, ..TaskTimes::default() }, "hold_ms: is 999; choose 1000 or more"),
     ] {
         let rejected = partition.rejected(with_times(times));
+        assert_eq!(rejected.code, ErrorCode::InvalidArgument);
         assert!(rejected.message.starts_with(field), "{rejected}");
     }
 }

@@ -202,5 +202,6 @@ fn the_records_of_retired_members_are_bounded_and_their_names_stay_usable() {
     }
 
     let outcomes = [0, 1, MEMBER_RECORDS_MAX - 1].map(|it| management.unwitnessed(None, register(record(it))));
+    assert_limit_reached(outcomes[1].as_ref().unwrap_err(), MEMBER_RECORDS_MAX);
     assert_eq!(outcomes.map(|it| it.err().map(|it| it.code)), [None, Some(ErrorCode::LimitReached), None]);
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::ReplicaMove;
 use crate::ids::{NodeId, PartitionId};
-use crate::limits::{PARTITION_GROUPS_MAX, PARTITIONS_MAX};
+use crate::limits::{EXTRA_PARTITION_SETS_MAX, PARTITION_GROUPS_MAX, PARTITIONS_MAX};
 use crate::primary_backup::{Change, ChangeRequest, Configuration};
 use crate::registry::{MemberKind, PartitionRecord, Protocol, Replication, ReplicationOptions, STARTS_PER_DATA_DIR};
 
@@ -278,7 +278,11 @@ fn s105_s107_invalid_partition_groups_are_rejected_with_the_field() {
         (record("system", 1, &[("a", 1)]), ErrorCode::InvalidArgument, "name: the name `system` is reserved"),
         (record("", 1, &[("a", 1)]), ErrorCode::InvalidArgument, "name: is empty"),
         (record("data", 0, &[]), ErrorCode::InvalidArgument, "partitions: is 0; choose 1 to 128"),
-        (record("data", PARTITIONS_MAX as usize + 1, &[("a", 1)]), ErrorCode::InvalidArgument, "partitions: is 129"),
+        (
+            record("data", PARTITIONS_MAX as usize + 1, &[("a", 1)]),
+            ErrorCode::InvalidArgument,
+            "partitions: is 129; choose 1 to 128",
+        ),
         (record("data", 1, &[]), ErrorCode::InvalidArgument, "partitions[1].replicas: is empty"),
         (uneven, ErrorCode::InvalidArgument, "partitions[2].replicas: has 1 members"),
         (
@@ -308,10 +312,8 @@ fn s80_partition_groups_are_bounded() {
     for number in 0..PARTITION_GROUPS_MAX {
         partition.ok(create_partition_group(record(&format!("data-{number}"), 1, &[("a", 1)])));
     }
-    assert_eq!(
-        partition.rejected(create_partition_group(record("more", 1, &[("a", 1)]))).code,
-        ErrorCode::LimitReached
-    );
+    let rejection = partition.rejected(create_partition_group(record("more", 1, &[("a", 1)])));
+    assert_limit_reached(&rejection, PARTITION_GROUPS_MAX);
     partition.ok(create_partition_group(record("data-0", 1, &[("a", 1)])));
 }
 
@@ -340,6 +342,26 @@ pub(super) fn of_one_replica() -> (Partition, Vec<PartitionRecord>) {
 
 pub(super) const ONE_BACKUP: ReplicationOptions = ReplicationOptions { backups: Some(1), is_asynchronous: None };
 const ASYNCHRONOUS: ReplicationOptions = ReplicationOptions { backups: None, is_asynchronous: Some(true) };
+
+#[test]
+fn the_replication_settings_of_a_partition_group_are_bounded() {
+    let (mut partition, _) = of_one_replica();
+    let members: Vec<(&str, u64)> = ["a", "b", "m3", "m4", "m5", "m6", "m7", "m8", "m9"].into_iter().zip(1..).collect();
+    for &(name, node) in &members[2..] {
+        partition.ok(register(member(name, MemberKind::Persistent, node, 1, 1)));
+    }
+    let with_backups = |backups: usize| {
+        let options = ReplicationOptions { backups: Some(backups as u32), is_asynchronous: None };
+        let placed = record("data", 2, &members[..=backups]).partitions;
+        record_primitive("map", "data", &format!("map-{backups}"), options, &placed)
+    };
+    for backups in 1..=EXTRA_PARTITION_SETS_MAX {
+        partition.ok(with_backups(backups));
+    }
+
+    // The message also counts the partition group's own setting.
+    assert_limit_reached(&partition.rejected(with_backups(EXTRA_PARTITION_SETS_MAX + 1)), 1 + EXTRA_PARTITION_SETS_MAX);
+}
 
 #[test]
 fn s116_s118_s120_a_primitive_keeps_its_first_replication_and_lives_in_a_matching_set() {

@@ -47,7 +47,7 @@ fn unread_large_results_reject_submissions_until_they_are_read_or_abandoned() {
     let mut partition = with_consumer();
     let tasks = complete(&mut partition, PROTECTED_SUBMIT_BYTES_MAX / VALUE_BYTES_MAX, VALUE_BYTES_MAX);
     let submit = || queue(QueueOp::Submit(submission("work")));
-    assert_eq!(partition.rejected(submit()).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(submit()), PROTECTED_SUBMIT_BYTES_MAX);
     partition.ok(submit_to(1));
     partition.ok(queue(QueueOp::MarkRead([tasks[9]].into())));
     complete(&mut partition, 1, VALUE_BYTES_MAX);
@@ -68,7 +68,7 @@ fn a_reply_that_cannot_be_kept_is_rejected_and_drops_no_other() {
     for task in &tasks[..count] {
         partition.ok(reply(*task, VALUE_BYTES_MAX));
     }
-    assert_eq!(partition.rejected(reply(tasks[count], VALUE_BYTES_MAX)).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(reply(tasks[count], VALUE_BYTES_MAX)), PROTECTED_BYTES_MAX);
     partition.ok(queue(QueueOp::MarkRead([tasks[0]].into())));
     partition.ok(reply(tasks[count], VALUE_BYTES_MAX));
     assert_eq!(kept(&partition, &tasks), tasks.len());

@@ -7,6 +7,7 @@ use crate::command::{
 };
 use crate::due_times;
 use crate::ids::TaskId;
+use crate::limits::SCHEDULES_MAX;
 
 fn set(recurrence: Recurrence, missed: MissedPolicy, grace_ms: u64) -> Command {
     let (value, times) = ("report".into(), TaskTimes::default());
@@ -127,4 +128,21 @@ fn skips_due_times_and_passes_a_dead_letter(settings: Option<QueueSettings>) {
     assert_eq!(partition.deliveries(redrive), []);
     assert_eq!(partition.deliveries(settle(&running, Settlement::Done(None))).len(), 1);
     assert_eq!(next_due_time(&mut partition), None);
+}
+
+#[test]
+fn schedules_of_a_partition_are_bounded() {
+    let mut partition = Partition::newest();
+    partition.ok(create("g"));
+    let Command::Schedule { op, .. } = set(Recurrence::Interval(1_000), MissedPolicy::One, 0) else { unreachable!() };
+    let mut set_numbered = |number: usize| {
+        let name = number.to_string().into();
+        partition.unwitnessed(None, Command::Schedule { queue: queue(), name, op: op.clone() })
+    };
+    for number in 0..SCHEDULES_MAX {
+        set_numbered(number).unwrap();
+    }
+
+    assert_limit_reached(&set_numbered(SCHEDULES_MAX).unwrap_err(), SCHEDULES_MAX);
+    set_numbered(0).expect("existing schedules stay usable");
 }

@@ -59,7 +59,7 @@ fn sessions_of_earlier_runs_of_a_sidecar_are_bounded() {
     let mut partition = Partition::new();
     let runs: Vec<_> = (0..SESSIONS_PER_MEMBER_MAX as u64).map(|run| partition.ok(open("pod-1", run))).collect();
     let next = open("pod-1", runs.len() as u64);
-    assert_eq!(partition.rejected(next.clone()).code, ErrorCode::LimitReached);
+    assert_limit_reached(&partition.rejected(next.clone()), SESSIONS_PER_MEMBER_MAX);
     partition.session("pod-2");
     partition.ok(expire(&[session_of(&runs[3])]));
     partition.ok(next);
@@ -141,7 +141,7 @@ fn sessions_out_of_bounds_are_rejected_with_the_field() {
         (with("", 5_000), "member: is empty"),
         (with("a/b", 5_000), "member: contains `/`"),
         (with("a", 999), "ttl_ms: is 999; choose 1000 to 3600000"),
-        (with("a", 3_600_001), "ttl_ms: is 3600001"),
+        (with("a", 3_600_001), "ttl_ms: is 3600001; choose 1000 to 3600000"),
     ] {
         let rejection = partition.rejected(command);
         assert_eq!(rejection.code, ErrorCode::InvalidArgument);

@@ -371,13 +371,13 @@ fn a_partition_with_the_most_shards_accepts_more_after_a_deletion() {
     let session = partition.session("pod");
     let add = |partition: &mut Partition, group: &str| {
         let member = partition.join(group, session);
-        partition.send(take(group, member, SHARDS_MAX, Some(1))).outcome.map_err(|rejection| rejection.code)
+        partition.send(take(group, member, SHARDS_MAX, Some(1))).outcome
     };
     for group in 0..SHARDS_OF_PARTITION_MAX / u64::from(SHARDS_MAX) {
         add(&mut partition, &group.to_string()).unwrap();
     }
 
-    assert_eq!(add(&mut partition, GROUP), Err(ErrorCode::LimitReached));
+    assert_limit_reached(&add(&mut partition, GROUP).unwrap_err(), SHARDS_OF_PARTITION_MAX);
     partition.ok(op("0", GroupOp::Delete));
     assert_eq!(add(&mut partition, GROUP), Ok(Reply::Done));
 }

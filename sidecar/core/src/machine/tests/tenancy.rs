@@ -3,7 +3,7 @@
 use super::registry::{create_partition_group, delete, first_use, member, record, register};
 use super::*;
 use crate::command::{RestoreOp, RestorePlan};
-use crate::limits::TENANCIES_MAX;
+use crate::limits::{CLIENT_RULES_MAX, NAMESPACES_MAX, TENANCIES_MAX};
 use crate::registry::MemberKind;
 use crate::tenancy::{Access, ClientIdentity, ClientRule, Tenancy};
 use crate::timeline::Timeline;
@@ -126,7 +126,7 @@ fn rules_need_their_machine_version_and_are_bounded() {
     for number in 0..TENANCIES_MAX {
         cluster.ok(give(&format!("group-{number}"), &[]));
     }
-    assert_eq!(cluster.rejected(give("shop", &[])).code, ErrorCode::LimitReached);
+    assert_limit_reached(&cluster.rejected(give("shop", &[])), TENANCIES_MAX);
 
     cluster.ok(delete("group-0", false));
     cluster.ok(give("shop", &[]));
@@ -198,4 +198,27 @@ fn a_tenant_is_shown_no_name_rule_or_sidecar_of_another() {
     let (team, nameless) = (shown(Some(ClientIdentity::new("team", "web"))), shown(None));
     assert!(team.contains("team-pod") && team.contains("team-workers") && !team.contains("secret"), "{team}");
     assert!(!nameless.contains("team") && !nameless.contains("secret"), "{nameless}");
+}
+
+#[test]
+fn the_rules_of_a_partition_group_are_bounded() {
+    let validate = |count: usize| {
+        let rules = (0..count).map(|number| ClientRule::new(format!("team-{number}"), Access::Use));
+        Tenancy { clients: Some(rules.collect()), ..Tenancy::default() }.validate()
+    };
+    validate(CLIENT_RULES_MAX).unwrap();
+
+    let rejection = validate(CLIENT_RULES_MAX + 1).unwrap_err();
+    assert_eq!(rejection.code, ErrorCode::InvalidArgument);
+    assert!(rejection.message.contains("257 namespaces and ServiceAccounts; name at most 256"), "{rejection}");
+}
+
+#[test]
+fn no_further_namespace_gets_a_default_while_too_many_keep_a_former_one() {
+    let mut cluster = cluster();
+    cluster.ok(Command::RaiseVersion(version::NAMESPACE_MOVES));
+    let former = (0..NAMESPACES_MAX).map(|number| (format!("gone-{number}"), PartitionGroupName::from("next")));
+    cluster.machine.registry.held_defaults.extend(former);
+
+    assert_limit_reached(&cluster.unwitnessed(None, give("shop", &["team"])).unwrap_err(), NAMESPACES_MAX);
 }

@@ -151,6 +151,14 @@ fn an_entry_ends_with_its_subsession_and_a_subsession_with_its_parent() {
 }
 
 #[test]
+fn the_bytes_of_a_transaction_are_bounded() {
+    let large = EntryChange::Put { value: vec![0; 600_000].into(), ttl_ms: 0, is_ephemeral: false };
+    let rejection = Partition::newest().rejected(transact(None, &[], &[("a", large.clone()), ("b", large)]));
+    let message = "changes: the keys and values have 1200002 bytes; keep them within 1050624";
+    assert_eq!(rejection, Rejection::new(ErrorCode::TooLarge, message));
+}
+
+#[test]
 fn the_subsessions_of_a_sidecar_are_limited_and_share_its_limit_of_entries() {
     use crate::limits::{EPHEMERAL_ENTRIES_MAX, SUBSESSIONS_MAX};
 
@@ -158,17 +166,17 @@ fn the_subsessions_of_a_sidecar_are_limited_and_share_its_limit_of_entries() {
     let parent = partition.session("pod-0");
     let [first, second] = [0, 1].map(|key| open_subsession(&mut partition, parent, key));
     let put = |session, key: &str| transact(Some(session), &[], &[(key, store(0, true))]);
-    let mut send = |command| partition.unwitnessed(None, command).map(drop).map_err(|rejection| rejection.code);
+    let mut send = |command| partition.unwitnessed(None, command);
     for number in 0..EPHEMERAL_ENTRIES_MAX {
         send(put(first, &number.to_string())).unwrap();
     }
-    assert_eq!(send(put(second, "new")), Err(ErrorCode::LimitReached));
+    assert_limit_reached(&send(put(second, "new")).unwrap_err(), EPHEMERAL_ENTRIES_MAX);
     send(put(second, "0")).unwrap();
 
     for key in 2..SUBSESSIONS_MAX as u64 {
         send(Command::OpenSubsession { parent, key }).unwrap();
     }
-    assert_eq!(send(Command::OpenSubsession { parent, key: u64::MAX }), Err(ErrorCode::LimitReached));
+    assert_limit_reached(&send(Command::OpenSubsession { parent, key: u64::MAX }).unwrap_err(), SUBSESSIONS_MAX);
     send(Command::CloseSession(first)).unwrap();
     send(Command::OpenSubsession { parent, key: u64::MAX }).unwrap();
 }
