@@ -1,13 +1,16 @@
 //! Groups, tasks and messages over one stream of operations.
 
-use crate::common::Sidecar;
+use crate::broken_link::until;
+use crate::budgets::{channel, limited};
 use crate::common::operations::Operations;
-use coterie_core::limits::WATCHES_MAX;
+use crate::common::{Sidecar, begin_client};
+use coterie_core::limits::{VALUE_BYTES_MAX, WATCHES_MAX};
 use coterie_proto::v1;
+use coterie_proto::v1::messages_client::MessagesClient;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::v1::{consume_response, group_event, join_stream_response, receive_response};
-use coterie_sidecar::base::limits::{WAITING_ACQUIRES_MAX, WAITS_MAX};
+use coterie_sidecar::base::limits::{MESSAGES_SENT_BYTES_MAX, MESSAGES_SENT_MAX, WAITING_ACQUIRES_MAX, WAITS_MAX};
 
 const GROUP: &str = "workers";
 
@@ -323,6 +326,50 @@ async fn a_watch_beyond_the_limit_is_rejected_with_the_limit() {
     assert_refused(stream.call(2, watch).await, "limit_reached", "10000 watches");
     drop(stream);
     sidecar.node.stop().await;
+}
+
+/// Opens a stream that has so many unanswered messages to its own member. Also returns the request of one more byte.
+async fn with_unanswered_messages(sidecar: &Sidecar, count: usize, bytes: usize) -> (Operations, v1::SendRequest) {
+    let (mut stream, member) = joined(sidecar).await;
+    let connection = || "chat".to_owned();
+    let receive = v1::ReceiveRequest { group: group(), member, connection: connection(), ..Default::default() };
+    stream.send([(2, Request::Receive(receive))]).await;
+
+    let send = |bytes: usize| v1::SendRequest {
+        group: group(),
+        member: Some(member),
+        connection: connection(),
+        value: vec![0; bytes].into(),
+        ..Default::default()
+    };
+    for id in (10..).take(count) {
+        send_patiently(&stream, [id], &Request::Send(send(bytes))).await;
+        message(&mut stream, 2).await;
+    }
+    (stream, send(1))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_beyond_the_limit_of_its_sender_or_receiver_is_rejected_with_the_limit() {
+    let sidecar = Sidecar::start().await;
+    let (client, port) = begin_client(coterie_env::real(), "pod", &sidecar.node, 60_000).await;
+    until(|| client.ready().is_ok()).await;
+    let (mut stream, further) = with_unanswered_messages(&sidecar, MESSAGES_SENT_MAX, 1).await;
+
+    assert_refused(stream.call(3, Request::Send(further.clone())).await, "overloaded", "512 messages in flight");
+    let refusal = MessagesClient::new(channel(port).await).send(further).await.unwrap_err();
+    assert_eq!(refusal.metadata().get("coterie-code").unwrap(), "overloaded");
+    assert!(refusal.message().contains("512 messages that wait for this receiver"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_beyond_the_limit_of_bytes_is_rejected_with_the_limit() {
+    // Less memory would lower the limit.
+    let sidecar = Sidecar::start_with(limited(1 << 30)).await;
+    let count = MESSAGES_SENT_BYTES_MAX / VALUE_BYTES_MAX;
+    let (mut stream, further) = with_unanswered_messages(&sidecar, count, VALUE_BYTES_MAX).await;
+
+    assert_refused(stream.call(3, Request::Send(further)).await, "overloaded", "8388608 bytes of messages");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,6 +14,7 @@ use coterie_proto::v1::maps_client::MapsClient;
 use coterie_proto::v1::tasks_client::TasksClient;
 use coterie_proto::v1::{self, MapEvent};
 use coterie_replication::Partition;
+use coterie_sidecar::base::limits::ASSURED_WATCHES;
 use coterie_sidecar::{Deadline, Node};
 use futures_util::future::join_all;
 use tonic::transport::Channel;
@@ -315,6 +316,23 @@ async fn a_watch_beyond_the_memory_is_refused_by_name_and_leaves_room_for_a_conn
 
     drop(watches);
     until(|| pod.budgets.open.used() < MIB).await;
+}
+
+#[tokio::test]
+async fn a_member_that_is_short_of_memory_refuses_a_watch_beyond_the_assured_ones_with_their_number() {
+    let pod = Pod::with_values(1).await;
+    let mut watches = Vec::new();
+    for index in 0..ASSURED_WATCHES {
+        let mut events = watch(&pod.maps, &format!("{index:03}")).await.unwrap();
+        snapshot_keys(&mut events).await.unwrap();
+        watches.push(events);
+    }
+
+    let open = &pod.nodes.0.node.sidecar().env.budgets.open;
+    let _full = open.charge(open.size());
+    let refusal = watch(&pod.maps, "one-more").await.unwrap_err();
+    assert_eq!(refusal.metadata().get("coterie-code").unwrap(), "limit_reached");
+    assert!(refusal.message().contains("limited to 64 watches"), "{refusal}");
 }
 
 #[tokio::test]

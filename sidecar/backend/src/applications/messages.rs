@@ -68,10 +68,12 @@ struct Inner {
     sent: Semaphore,
     /// Bounds their bytes.
     sent_bytes: Semaphore,
+    sent_bytes_max: usize,
     /// Bounds the incoming messages that wait for a reply.
     incoming: Arc<Semaphore>,
     /// Bounds the bytes of incoming messages that no receiver has read yet.
     unread_bytes: Arc<Semaphore>,
+    unread_bytes_max: usize,
     state: Mutex<ReceiverTable>,
     turns: Mutex<BTreeMap<OrderingKey, Arc<tokio::sync::Mutex<()>>>>,
     /// The member that relays to each sidecar that this one cannot call.
@@ -123,11 +125,23 @@ impl Messages {
         let state = ReceiverTable::new(parts.run);
         // Messages leave half of the budget to their replies, which are requests too.
         let budget_bytes = parts.env.budgets.requests.size();
-        let [sent, sent_bytes] = [MESSAGES_SENT_MAX, MESSAGES_SENT_BYTES_MAX.min(budget_bytes / 2)].map(Semaphore::new);
-        let [incoming, unread_bytes] =
-            [MESSAGES_RECEIVED_MAX, MESSAGES_BYTES_MAX.min(budget_bytes)].map(Semaphore::new).map(Arc::new);
+        let sent_bytes_max = MESSAGES_SENT_BYTES_MAX.min(budget_bytes / 2);
+        let unread_bytes_max = MESSAGES_BYTES_MAX.min(budget_bytes);
+        let [sent, sent_bytes] = [MESSAGES_SENT_MAX, sent_bytes_max].map(Semaphore::new);
+        let [incoming, unread_bytes] = [MESSAGES_RECEIVED_MAX, unread_bytes_max].map(Semaphore::new).map(Arc::new);
         let (state, turns, relays) = (Mutex::new(state), Mutex::default(), Mutex::default());
-        Self(OpaqueArc::new(Inner { parts, sent, sent_bytes, incoming, unread_bytes, state, turns, relays }))
+        Self(OpaqueArc::new(Inner {
+            parts,
+            sent,
+            sent_bytes,
+            sent_bytes_max,
+            incoming,
+            unread_bytes,
+            unread_bytes_max,
+            state,
+            turns,
+            relays,
+        }))
     }
 
     /// Waits for a message's turn, in request order.
@@ -156,9 +170,10 @@ impl Messages {
     /// # Errors
     /// `member_unknown`, `member_unreachable`, `not_receiving`: it was not delivered. `unknown`: it may have been.
     pub async fn send(&self, message: OutgoingMessage<'_>) -> Result<(MemberId, Option<Bytes>), Rejection> {
-        let overloaded = |_| overloaded("this sidecar has too many messages or bytes in flight");
-        let _permit = self.0.sent.try_acquire().map_err(overloaded)?;
-        let _bytes = self.0.sent_bytes.try_acquire_many(byte_permits(message.value)).map_err(overloaded)?;
+        let too_many = |_| overloaded(MESSAGES_SENT_MAX, "messages in flight from this sidecar");
+        let too_large = |_| overloaded(self.0.sent_bytes_max, "bytes of messages in flight from this sidecar");
+        let _permit = self.0.sent.try_acquire().map_err(too_many)?;
+        let _bytes = self.0.sent_bytes.try_acquire_many(byte_permits(message.value)).map_err(too_large)?;
         let mut misrouted = None;
         // The usual case needs no turn: the local replica knows the recipient, and no earlier message waits.
         if let Some(destination) = self.resolve_at_once(&message) {

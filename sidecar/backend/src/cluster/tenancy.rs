@@ -56,7 +56,10 @@ impl RulesLease {
         let is_valid = || self.sidecar.env.clock.monotonic_ms() < until_ms || self.remaining_ms() > 0;
         // A sidecar without a volume has no data to guard, and its subscription leaves a stale member.
         if view.registry.has_rules() && !self.sidecar.is_client() && !is_valid() {
-            return Err(unsure("it has lost contact with the management group's leader"));
+            return Err(unsure(&format!(
+                "it has lost contact with the management group's leader, and its rules are older than the limit of \
+                 {RULES_AGE_MS_MAX} ms"
+            )));
         }
         Ok(view)
     }

@@ -361,8 +361,9 @@ fn a_member_outside_the_management_group_follows_the_rules_and_stops_serving_whe
         // The remaining voter still answers polls, but has no news.
         (0..2).try_for_each(|index| cluster.kill(index)).expect("kill");
         let deadline = Instant::now() + Duration::from_millis(RULES_AGE_MS_MAX) + WAIT_TIMEOUT;
-        while !owner.text("m", "k").await.is_err_and(|failure| failure.code == "no_quorum") {
-            assert!(Instant::now() < deadline, "the member still follows its old rules");
+        let limit = format!("older than the limit of {RULES_AGE_MS_MAX} ms");
+        while !owner.text("m", "k").await.is_err_and(|it| it.code == "no_quorum" && it.message.contains(&limit)) {
+            assert!(Instant::now() < deadline, "the member still follows its old rules, or does not name their limit");
             tokio::time::sleep(Duration::from_millis(200)).await; // waits for a condition
         }
         grpc(&cluster, outside)

@@ -51,8 +51,10 @@ pub(super) fn not_receiving(ReceiverAddress { group, member, connection, .. }: &
     Rejection::new(ErrorCode::NotReceiving, message)
 }
 
-pub(super) fn overloaded(what: &str) -> Rejection {
-    Rejection::new(ErrorCode::Overloaded, format!("{what}; retry when some have been answered"))
+/// Returns the rejection of a message that does not fit a limit. `what` says what the limit counts.
+pub(super) fn overloaded(limit: usize, what: &str) -> Rejection {
+    let message = format!("the limit of {limit} {what} is reached; retry when some have been answered");
+    Rejection::new(ErrorCode::Overloaded, message)
 }
 
 /// Returns whether a message was not delivered because it went to the wrong sidecar or member.

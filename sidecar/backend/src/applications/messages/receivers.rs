@@ -12,7 +12,7 @@ use super::address::{ReceiverAddress, Recipient, RequiredRole, ShardKey};
 use super::errors::{member_unknown, not_owner, not_receiving, outcome_unknown, overloaded};
 use super::{Messages, byte_permits};
 use crate::applications::presence::MembershipEnd;
-use crate::base::limits::{DELIVERY_RETRY, DELIVERY_ROOM_FACTOR, MESSAGES_QUEUED_MAX};
+use crate::base::limits::{DELIVERY_RETRY, DELIVERY_ROOM_FACTOR, MESSAGES_QUEUED_MAX, MESSAGES_RECEIVED_MAX};
 use crate::base::metering::admit_reply;
 use crate::base::rejections::{invalid, no_room};
 use crate::base::session_state::SessionState;
@@ -204,17 +204,18 @@ impl Messages {
             return Err(Rejection::new(ErrorCode::MemberSuspended, message));
         }
 
-        let too_many = |_| overloaded("the member's sidecar has too many messages or bytes in flight");
+        let too_many = |_| overloaded(MESSAGES_RECEIVED_MAX, "unanswered messages at the member's sidecar");
+        let too_large = |_| overloaded(self.0.unread_bytes_max, "bytes of unread messages at the member's sidecar");
         let permit = Arc::clone(&self.0.incoming).try_acquire_owned().map_err(too_many)?;
         let unread_bytes =
-            Arc::clone(&self.0.unread_bytes).try_acquire_many_owned(byte_permits(&value)).map_err(too_many)?;
+            Arc::clone(&self.0.unread_bytes).try_acquire_many_owned(byte_permits(&value)).map_err(too_large)?;
 
         let mut state = self.state();
         let (id, (answer, reply_receiver)) = (state.next_id(), oneshot::channel());
         let receiver = state.receivers.get(address).ok_or_else(|| not_receiving(address))?;
-        let slow = "too many messages wait for this receiver";
-        let receiver_permit = Arc::clone(&receiver.permits).try_acquire_owned().map_err(|_| overloaded(slow))?;
-        receiver.messages.try_send(id).map_err(|_| overloaded(slow))?;
+        let slow = || overloaded(MESSAGES_QUEUED_MAX, "messages that wait for this receiver");
+        let receiver_permit = Arc::clone(&receiver.permits).try_acquire_owned().map_err(|_| slow())?;
+        receiver.messages.try_send(id).map_err(|_| slow())?;
         let key = role.key().cloned();
         let waiting = PendingMessage { receiver: receiver.id, value: Some((value, unread_bytes)), key, answer };
         state.waiting.insert(id, waiting);

@@ -14,7 +14,7 @@ use futures_util::stream::{self, Stream, StreamExt as _};
 use tonic::Status;
 
 use crate::base::grpc_streams;
-use crate::base::limits::{OPEN_EIGHTHS_OF_WATCHES, SERVED_WATCH_BYTES};
+use crate::base::limits::{ASSURED_WATCHES, OPEN_EIGHTHS_OF_WATCHES, SERVED_WATCH_BYTES};
 use crate::base::metering::{Meter, charged};
 use crate::base::rejections::{check_answer_size, no_room_to_open};
 use crate::cluster::parts::{LocalSidecar, PeerNetwork};
@@ -53,7 +53,9 @@ pub(super) fn serve(
         && !caller.watches.has_room()
         && !open.is_below_eighths(OPEN_EIGHTHS_OF_WATCHES)
     {
-        return Err(Status::resource_exhausted(no_room_to_open(ErrorCode::LimitReached, open).message));
+        let no_room = no_room_to_open(ErrorCode::LimitReached, open);
+        let message = format!("each sidecar is limited to {ASSURED_WATCHES} watches, because {no_room}");
+        return Err(Status::resource_exhausted(message));
     }
     let after = if request.after.is_empty() {
         check_exists(&local, &primitive).map_err(|rejection| Status::not_found(rejection.message))?;
