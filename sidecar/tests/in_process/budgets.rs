@@ -11,12 +11,15 @@ use coterie_env::{Budgets, Env, FixedMemory};
 use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_proto::v1::map_event::Kind;
 use coterie_proto::v1::maps_client::MapsClient;
+use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::tasks_client::TasksClient;
 use coterie_proto::v1::{self, MapEvent};
 use coterie_replication::Partition;
 use coterie_sidecar::base::limits::ASSURED_WATCHES;
+use coterie_sidecar::base::limits::{OPERATIONS_MAX, STREAM_WINDOW};
 use coterie_sidecar::{Deadline, Node};
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -363,4 +366,27 @@ async fn a_member_forgets_the_oldest_outcomes_that_exceed_their_share_of_its_mem
         assert!(written.iter().all(Result::is_ok), "{:?}", written.iter().find(|it| it.is_err()));
     }
     until(|| outcomes_bytes() <= SHARE_BYTES).await;
+}
+
+#[tokio::test]
+async fn an_operation_beyond_the_limit_of_all_streams_is_refused_by_name() {
+    let member = ready_member().await;
+    let (client, port) = begin_client(coterie_env::real(), "pod", &member.node, 60_000).await;
+    until(|| client.ready().is_ok()).await;
+    // Without a member, no operation ends before its deadline.
+    member.node.stop().await;
+
+    let get = v1::GetEntryRequest { map: "m".into(), key: "k".into(), ..Default::default() };
+    let request = Some(v1::operation::Request::Get(get));
+    let operation = |id| v1::Operation { id, request: request.clone(), timeout_ms: 60_000, ..Default::default() };
+    let batch = v1::OperationBatch { operations: (1..=STREAM_WINDOW as u64).map(operation).collect() };
+    let mut streams = stream::SelectAll::new();
+    for _ in 0..=OPERATIONS_MAX / STREAM_WINDOW {
+        let batches = stream::iter([batch.clone()]).chain(stream::pending());
+        streams.push(OperationsClient::new(channel(port).await).stream(batches).await.unwrap().into_inner());
+    }
+
+    let first = streams.next().await.unwrap().unwrap().results.remove(0).response;
+    let Some(v1::result::Response::Failure(refusal)) = first else { panic!("it was admitted: {first:?}") };
+    assert!(refusal.code == "overloaded" && refusal.message.contains("8192 operations"), "{refusal:?}");
 }
