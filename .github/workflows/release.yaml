@@ -87,6 +87,8 @@ jobs:
         with:
           name: dist
           path: target/dist
+      - name: Take the notes from the changelog, before anything is published
+        run: release/notes.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - uses: sigstore/cosign-installer@v4.1.2
       - uses: docker/login-action@v3
         with:
@@ -116,7 +118,7 @@ jobs:
       - name: Publish the files
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/dist/*
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" target/dist/*
 
   # GitHub refuses this tag if the workflows on main have changed since its commit. That must not stop the other jobs.
   go:
