@@ -41,7 +41,7 @@ pub struct MemberReport {
     pub leading_applications: u32,
     /// How many seconds the member's clock is ahead of the operator's.
     pub clock_ahead_seconds: i64,
-    /// The recorded default partition group. Sidecars before machine version 3 record none.
+    /// The default partition group, if the members have recorded one.
     pub default_group: Option<String>,
     /// The active machine version. Earlier releases report none.
     pub machine_version: Option<u32>,

@@ -58,7 +58,7 @@ pub(super) async fn apply(
             tracing::info!(cluster = cluster.name, group = group.name, "default partition group set");
             ApplyResult::Complete
         }
-        // Sidecars before machine version 3 keep no record, and follow their configuration file.
+        // Members that have recorded no default follow their configuration file.
         _ if observed.view.default_group().is_none() => ApplyResult::Complete,
         AdminOutcome::Rejected(cause) => ApplyResult::DefaultGroupRejected(cause),
         AdminOutcome::RetryLater(cause) => ApplyResult::Failed(format!("set the default partition group: {cause}")),

@@ -92,16 +92,17 @@ pub(super) fn before_upgrade(observed: &ObservedCluster, machine_version: u32) -
         let fix = "Change or remove `spec.sidecar.image` after the chart's upgrade.";
         findings.push(Finding::problem("image", Warning, format!("the Cluster stays on {image}"), fix));
     }
-    // The first release reports no machine version.
-    let (active, supported) =
-        (observed.cluster["status"]["machineVersion"].as_u64().unwrap_or(1), machine_version.into());
+
+    let active = observed.cluster["status"]["machineVersion"].as_u64().unwrap_or_default();
+    let supported = u64::from(machine_version);
     let next = sidecar["maxMachineVersion"].as_u64().unwrap_or(supported).min(supported);
     const ID: &str = "machine-version";
     findings.push(if active > supported {
         let message = format!("the machine version is {active}, and this release supports only {supported}");
         Finding::problem(ID, Failed, message, "Choose a newer release.")
     } else if active < OLDEST_SERVED.into() {
-        let message = format!("the machine version is {active}, and a rolling upgrade needs {OLDEST_SERVED}");
+        let message =
+            format!("the Cluster has not reached machine version {OLDEST_SERVED}, which a rolling upgrade needs");
         Finding::problem(ID, Failed, message, &format!("Do not roll this release out: {STEP_FROM_OLDER}."))
     } else if next > active {
         let fix = "To keep the way back open, set `spec.sidecar.maxMachineVersion` (docs/operations/upgrade.md).";

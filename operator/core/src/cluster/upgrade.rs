@@ -40,26 +40,26 @@ pub(super) fn skips_queue(status: &ClusterStatus) -> bool {
         || (status.sidecar.is_some() && status.cluster_id.is_none())
 }
 
-/// Returns whether a Cluster has formed, and cannot take this release in a rolling upgrade. The first release reports no
-/// machine version.
+/// Returns whether a Cluster has formed, and cannot take this release in a rolling upgrade. Here and below, a
+/// machine version that is not reported counts as lower than any other.
 pub(super) fn is_too_old(status: &ClusterStatus) -> bool {
     status.cluster_id.is_some() && status.machine_version < Some(OLDEST_SERVED.into())
 }
 
 /// Returns the active machine version, if `target` is the previous image and the version has risen since the Cluster ran
-/// it. The first release reports no version, and has version 1.
+/// it.
 pub(super) fn version_beyond(status: &ClusterStatus, target: &str) -> Option<i64> {
     let sidecar = status.sidecar.as_ref().filter(|it| it.previous_image.as_deref() == Some(target))?;
-    status.machine_version.filter(|active| *active > sidecar.previous_machine_version.unwrap_or(1))
+    status.machine_version.filter(|active| Some(*active) > sidecar.previous_machine_version)
 }
 
 /// Returns the machine version that the Cluster has with `image`, or had when it left that image.
 pub(super) fn version_with(status: &ClusterStatus, image: &str) -> Option<i64> {
     let sidecar = status.sidecar.as_ref()?;
     if sidecar.image == image {
-        return status.cluster_id.as_ref().map(|_| status.machine_version.unwrap_or(1));
+        return status.cluster_id.as_ref().map(|_| status.machine_version.unwrap_or_default());
     }
-    (sidecar.previous_image.as_deref() == Some(image)).then(|| sidecar.previous_machine_version.unwrap_or(1))
+    (sidecar.previous_image.as_deref() == Some(image)).then(|| sidecar.previous_machine_version.unwrap_or_default())
 }
 
 /// Returns whether the Cluster has run `image` with wrapped probes.

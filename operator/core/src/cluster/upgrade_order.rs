@@ -118,9 +118,9 @@ fn obstacle(
         Some(format!(
             "the machine version has risen to {active} since this Cluster ran that image; if the image supports it, set spec.sidecar.image"
         ))
-    } else if let Some(known) = known_version.filter(|known| status.machine_version > Some(*known)) {
+    } else if let Some(active) = status.machine_version.filter(|active| known_version.is_some_and(|it| *active > it)) {
         Some(format!(
-            "no Cluster has run that image above machine version {known}, as this one would; if the image supports it, set spec.sidecar.image"
+            "no Cluster has run that image at machine version {active}, as this one would; if the image supports it, set spec.sidecar.image"
         ))
     } else if is_ready(status) || (is_reconciled && (is_way_back || needs_wrapped_probes())) {
         // Going back is a repair if the Cluster is not Ready, and repairs do not wait.

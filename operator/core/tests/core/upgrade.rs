@@ -242,7 +242,7 @@ fn a_cluster_that_was_created_after_the_upgrade_does_not_go_back_and_delays_no_o
     for (image, reason) in [("new", "Upgrading"), ("old", "UpToDate")] {
         assert_eq!(fleet.reconcile(0, &at_version(13, running(image))), reason);
         assert_eq!(fleet.reconcile(1, &at_version(15, running("new"))), "UpgradePending");
-        assert!(json!(fleet.status(1).conditions).to_string().contains("above machine version 13"));
+        assert!(json!(fleet.status(1).conditions).to_string().contains("that image at machine version 15"));
     }
 }
 
