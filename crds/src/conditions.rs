@@ -139,17 +139,8 @@ const WARNINGS: &[Reason] = &[
 ];
 
 /// Why a PartitionGroup has no partitions to report on.
-const GROUP_ABSENT: &[Reason] = &[
-    InvalidSpec,
-    NameConflict,
-    ClusterNotFound,
-    ClusterNotReady,
-    PodsNotReady,
-    Refused,
-    MembersTooOld,
-    ChangeWaits,
-    Forming,
-];
+const GROUP_ABSENT: &[Reason] =
+    &[InvalidSpec, NameConflict, ClusterNotFound, ClusterNotReady, PodsNotReady, Refused, ChangeWaits, Forming];
 
 macro_rules! conditions {
     ($($resource:ident $kind:ident: true [$($yes:expr),*] false [$($no:expr),*] $(unknown [$($unknown:expr),*])?;)*) => {

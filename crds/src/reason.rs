@@ -187,8 +187,6 @@ reasons! {
     Unknown => "No member reports the state of the group's partitions.", "See the condition Ready.";
 
     // Tenants.
-    MembersTooOld => "The active machine version is too old for this operator to set client rules or quotas. A new group is not created, and an existing one stays open.",
-        "Finish the [upgrade](../operations/upgrade.md).";
     DefaultHeld => "A namespace keeps its former default partition group, so that its old and new pods do not each elect a leader.",
         "[Move the namespace](../operations/tenants.md#move-a-running-namespace) with the annotation `coterie.dev/move-namespaces`.";
     NamespaceNotAdmitted => "A client rule names a namespace whose pods get no sidecar.",

@@ -109,14 +109,6 @@ pub fn change(group: &PartitionGroup, view: &MembersView) -> Result<Option<Tenan
         return Err(RulesObstacle::new(Reason::InvalidSpec, &cause));
     }
 
-    if view.machine_version().is_none_or(|active| active < version::OLDEST_SERVED) {
-        let cause = format!(
-            "they need machine version {}, which not all sidecars support yet: upgrade the Cluster `{}` and its client sidecars",
-            version::OLDEST_SERVED,
-            group.spec.cluster_ref.name
-        );
-        return Err(RulesObstacle::new(Reason::MembersTooOld, &cause));
-    }
     Ok(Some(wanted))
 }
 

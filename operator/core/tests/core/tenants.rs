@@ -82,23 +82,14 @@ fn rules_are_recorded_until_the_members_have_them() {
 }
 
 #[test]
-fn a_group_without_rules_asks_nothing_of_old_members_and_reports_nothing_more() {
+fn a_group_without_rules_asks_nothing_of_the_members_and_reports_nothing_more() {
     let plain = [group("web", json!({}))];
-    let old = MemberReport { machine_version: None, ..report(&plain) };
-    assert_eq!(rules::change(&plain[0], &view(&old)), Ok(None));
+    let running = report(&plain);
+    assert_eq!(rules::change(&plain[0], &view(&running)), Ok(None));
 
-    let status = status_at(&plain[0], &old, 0);
+    let status = status_at(&plain[0], &running, 0);
     assert!(status.conditions.iter().all(|condition| condition.type_ != "Warning"));
     assert_eq!((status.usage, status.default_for), (None, None));
-}
-
-#[test]
-fn members_that_are_too_old_for_the_rules_do_not_get_the_group() {
-    for machine_version in [None, Some(version::OLDEST_SERVED - 1)] {
-        let old = MemberReport { machine_version, ..report(&[]) };
-        assert!(matches!(decision(&web(), &old), Decision::WaitForRules(_)));
-        assert_reports(&status_at(&web(), &old, 0), "Ready", Reason::MembersTooOld, "upgrade the Cluster");
-    }
 }
 
 #[test]
