@@ -20,10 +20,7 @@ impl StaleIssuer {
     pub(super) fn of(pod: &Pod, issuer: &IssuerEndpoint) -> Option<Self> {
         let annotation = |name: &str| pod.metadata.annotations.as_ref()?.get(name);
 
-        // The pods of earlier releases have the address only in their configuration file.
-        let recorded = annotation(names::ISSUER_ANNOTATION).or(annotation(names::CONFIGURATION_TEXT_ANNOTATION));
-        let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"-.:".contains(c);
-        if recorded.is_some_and(|text| text.split(is_separator).all(|word| word != issuer.address)) {
+        if annotation(names::ISSUER_ANNOTATION).is_some_and(|address| *address != issuer.address) {
             return Some(Self::Address);
         }
 

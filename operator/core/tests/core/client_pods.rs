@@ -98,16 +98,14 @@ fn clients_that_cannot_renew_at_a_reinstalled_operator_are_named() {
     let same = settings().issuer;
     let new_ca = IssuerEndpoint { authority: "another".to_owned(), ..same.clone() };
     let moved = IssuerEndpoint { address: "coterie.elsewhere.svc:443".to_owned(), ..new_ca.clone() };
-    let [own, tenant, mut released] = ["shop", "web", "web"].map(|namespace| client(namespace, json!({})));
-    released["metadata"]["annotations"].as_object_mut().unwrap().remove("coterie.dev/issuer").unwrap();
+    let [own, tenant] = ["shop", "web"].map(|namespace| client(namespace, json!({})));
 
     for (pod, issuer, expected) in [
         (&tenant, &same, "are renewed"),
-        (&released, &same, "are renewed"),
         (&own, &new_ca, "are renewed"),
         (&tenant, &new_ca, "(web/report): the operator updates"),
         (&own, &moved, "(report): recreate"),
-        (&released, &moved, "(web/report): recreate"),
+        (&tenant, &moved, "(web/report): recreate"),
     ] {
         let status = status_beside(pod, issuer);
         assert!(message(&status, KIND).contains(expected), "{}", message(&status, KIND));
