@@ -296,7 +296,8 @@ pub struct Sidecar {
         .message("spec.sidecar.imagePullPolicy must be Always, IfNotPresent or Never; use one of them"))]
     pub image_pull_policy: Option<String>,
     /// The highest machine version that the members activate. Set it to the active version before an upgrade, so that
-    /// the Cluster can go back to the earlier release. It must be at least 13. A number below the active version counts as that version.
+    /// the Cluster can go back to the earlier release. It must be at least the version of the previous release. A number
+    /// below the active version counts as that version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_machine_version: Option<i32>,

@@ -62,7 +62,7 @@ pub(super) async fn partition_groups(kubectl: &Kubectl, cluster: &Value) -> Resu
     referring(kubectl, cluster, "partitiongroups.coterie.dev").await
 }
 
-/// Lists the Cluster's Backups and ScheduledBackups, oldest first. An older installation has none.
+/// Lists the Cluster's Backups and ScheduledBackups, oldest first. Their definitions may not be installed.
 pub(super) async fn backups(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<Value>> {
     let mut all = match referring(kubectl, cluster, &format!("{BACKUPS},{SCHEDULES}")).await {
         Err(error) if error.to_string().contains("doesn't have a resource type") => Vec::new(),
