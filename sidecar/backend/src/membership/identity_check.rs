@@ -99,8 +99,7 @@ pub fn is_empty_directory(from: &peer::Identity) -> bool {
 /// Checks that a peer uses the timing profile of this voter. Voters must agree, because a leader serves `leased` reads
 /// for as long as it assumes that the others do not vote.
 pub fn check_timing(own: Timing, from: &peer::Identity) -> Result<(), Rejection> {
-    // A peer that reports no profile runs a release that has only the normal one.
-    let theirs = if from.timing.is_empty() { Timing::Normal.label() } else { &from.timing };
+    let theirs = from.timing.as_str();
     if !from.voter || theirs == own.label() {
         return Ok(());
     }
@@ -370,9 +369,6 @@ mod tests {
         );
         assert!(check_timing(Timing::Fast, &timed("fast")).is_ok());
         assert!(check_timing(Timing::Normal, &timed("of a later version")).is_err());
-        // A release that reports no profile has only the normal one.
-        assert!(check_timing(Timing::Normal, &timed("")).is_ok());
-        assert!(check_timing(Timing::Slow, &timed("")).is_err());
         let client = peer::Identity { voter: false, ..timed("fast") };
         assert!(check_timing(Timing::Normal, &client).is_ok(), "a member without a vote grants no lease");
     }

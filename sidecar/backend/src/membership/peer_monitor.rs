@@ -273,8 +273,7 @@ impl PeerMonitor {
         self.send_hellos_now();
     }
 
-    /// Announces this member's fork of an in-memory management group. The wire calls a fork `Side`, and its leader epoch
-    /// `reign`.
+    /// Announces this member's fork of an in-memory management group.
     pub(crate) fn set_fork(&self, fork: Option<peer::Fork>) {
         // The log index changes constantly, so it waits for the next regular hello.
         let news = |fork: &Option<peer::Fork>| fork.as_ref().map(|fork| (fork.leader_epoch, fork.leads, fork.members));
@@ -409,10 +408,11 @@ impl PeerMonitor {
         let accepted = peers.get(&name).is_some_and(|state| state.identity.run == from.run && state.refused.is_none());
         let acked = if accepted { Vec::new() } else { self.acked_by(from) };
         let verdict = identity_check::check_peer(&own, alive, &acked, from).and_then(|new| {
+            self.check_version(from)?;
             if self.0.own.voter {
                 identity_check::check_timing(self.0.own.timing, from)?;
             }
-            self.check_version(from).map(|()| new)
+            Ok(new)
         });
         let mut seen = match &verdict {
             // Only voters are trusted about third members.

@@ -51,13 +51,30 @@ async fn peers_need_a_common_wire_version_and_a_refusal_names_both_ranges() {
     let (one, next, later) = (speaks("a", 4, 4), speaks("b", 4, 5), speaks("c", 5, 6));
     assert_eq!(one.handle_hello(next.hello(), None).await.refused, "");
     assert_eq!(next.handle_hello(one.hello(), None).await.refused, "");
-    // An older release advertises only one version.
+    // A peer that advertises only one version gets as far as the check of its machine version.
     let before = peer::HelloRequest { newest_wire_version: 0, ..one.hello() };
     assert_eq!(next.handle_hello(before, None).await.refused, "");
     let refused = one.handle_hello(later.hello(), None).await.refused;
     let expected = "invalid_argument: c speaks versions 5 to 6 between sidecars, this member 4 to 4";
     assert!(refused.starts_with(expected), "{refused}");
     assert!(!later.handle_hello(one.hello(), None).await.refused.is_empty());
+}
+
+#[tokio::test]
+async fn a_peer_older_than_the_previous_release_is_refused_with_the_step_to_take() {
+    let peer_at = |machine, voter, timing| member_of("b", voter, timing, Versions { machine, ..Versions::default() });
+    let expected = format!("invalid_argument: `b` runs a release that is too old: {}", version::STEP_FROM_OLDER);
+    let name = MemberName("b".to_owned());
+
+    for (voter, timing) in [(true, Timing::Normal), (true, Timing::Fast), (false, Timing::Normal)] {
+        let own = member("a", true, Timing::Normal);
+        let too_old = peer_at(version::OLDEST_SERVED - 1, voter, timing);
+        assert_eq!(own.handle_hello(too_old.hello(), None).await.refused, expected);
+        assert!(!own.reachable(&name));
+
+        let upgraded = peer_at(version::OLDEST_SERVED, voter, Timing::Normal);
+        assert_eq!(own.handle_hello(upgraded.hello(), None).await.refused, "");
+    }
 }
 
 #[tokio::test]
