@@ -127,10 +127,10 @@ fn chunk(view: &MapView, prefix: &str, after: &str) -> EntryPage {
 }
 
 /// Adds the chunks that preceded a view to it.
-pub(super) fn join_view(view: PrimitiveView, scope: &WatchScope, chunks: &mut Entries) -> PrimitiveView {
+pub(super) fn join_view(view: PrimitiveView, chunks: &mut Entries) -> PrimitiveView {
     let PrimitiveView::Map(mut view) = view else { return view };
     let mut entries = std::mem::take(chunks);
-    entries.extend(view.entries.range(scope.prefix(), "").map(|(key, entry)| (key.clone(), entry.clone())));
+    entries.extend(view.entries.iter().map(|(key, entry)| (key.clone(), entry.clone())));
     view.entries = entries;
     PrimitiveView::Map(view)
 }
@@ -165,7 +165,7 @@ mod tests {
             let PeerWatchFrame::Chunk(page) = frame else { panic!("{frame:?} is not a chunk") };
             chunks.extend(page.entries);
         }
-        assert_eq!(join_view(last, &WatchScope::Whole, &mut chunks), view);
+        assert_eq!(join_view(last, &mut chunks), view);
         assert!(chunks.is_empty());
     }
 }

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::command::{Entries, EntryPage, MapView, PrimitiveView, WatchScope};
+use coterie_core::command::{Entries, EntryPage, MapView, PrimitiveView};
 use coterie_env::budget::SMALL_BYTES;
 use coterie_env::{Budget, Charge};
 use tokio::sync::mpsc;
@@ -37,7 +37,7 @@ impl ViewBudgets {
 /// The view that one stream is receiving.
 pub(super) struct IncomingView {
     budget: Budget,
-    /// The view without its entries. A member of an earlier release names it only at the end.
+    /// The view without its entries. A member of the previous release names it only at the end.
     start: Option<MapView>,
     must_be_whole: bool,
     entries: Entries,
@@ -76,11 +76,7 @@ impl IncomingView {
     }
 
     /// Takes a chunk. Returns the first part of the view once that must go on in parts.
-    pub(super) async fn add(
-        &mut self,
-        page: EntryPage,
-        scope: &WatchScope,
-    ) -> Result<Option<UpstreamInput>, SourceEnd> {
+    pub(super) async fn add(&mut self, page: EntryPage) -> Result<Option<UpstreamInput>, SourceEnd> {
         if self.parts.is_some() {
             return self.send(EntryPage { more: true, ..page }).await.map(|()| None);
         }
@@ -88,7 +84,7 @@ impl IncomingView {
         // Without a start there can be no parts, and one download for all watchers takes the least memory.
         self.must_be_whole = self.start.is_none();
         self.grow(page.memory_bytes())?;
-        self.entries.extend(page.entries.into_iter().filter(|(key, _)| key.starts_with(scope.prefix())));
+        self.entries.extend(page.entries);
         let Some(start) = self.start.take_if(|_| self.turn == Some(ViewTurn::Parts)) else {
             let is_large = !self.must_be_whole && self.charge.bytes() > self.budget.size() / 2;
             return if is_large { Err(SourceEnd::ViewMustWait(ViewTurn::Parts)) } else { Ok(None) };
@@ -102,11 +98,7 @@ impl IncomingView {
     }
 
     /// Takes the last frame of a view.
-    pub(super) async fn finish(
-        mut self: Box<Self>,
-        last: PrimitiveView,
-        scope: &WatchScope,
-    ) -> Result<UpstreamInput, SourceEnd> {
+    pub(super) async fn finish(mut self: Box<Self>, last: PrimitiveView) -> Result<UpstreamInput, SourceEnd> {
         let PrimitiveView::Map(view) = &last else { return Ok(UpstreamInput::View(Some(last), None)) };
         if self.parts.is_some() {
             let entries = view.entries.iter().map(|(key, entry)| (Arc::clone(key), entry.clone())).collect();
@@ -114,7 +106,7 @@ impl IncomingView {
         }
 
         self.grow(last.memory_bytes())?;
-        let view = join_view(last, scope, &mut self.entries);
+        let view = join_view(last, &mut self.entries);
         Ok(UpstreamInput::View(Some(view), Some(ViewRest { charge: Some(Arc::new(self.charge)), parts: None })))
     }
 

@@ -271,26 +271,26 @@ impl UpstreamReader {
         }
     }
 
-    /// Collects the chunks of a view, and drops what a member of an earlier release sends outside the scope.
+    /// Collects the chunks of a view. The sender has narrowed every frame to the scope.
     async fn to_input(
         &self,
         frame: PeerWatchFrame,
         view: &mut Option<Box<IncomingView>>,
     ) -> Result<Option<UpstreamInput>, SourceEnd> {
-        let (scope, new_view) = (&self.subject.scope, || IncomingView::new(&self.watches.0.views));
+        let new_view = || IncomingView::new(&self.watches.0.views);
         Ok(match frame {
             PeerWatchFrame::ViewStart(start) => {
                 view.get_or_insert_with(new_view).start(start);
                 None
             }
-            PeerWatchFrame::Chunk(page) => view.get_or_insert_with(new_view).add(page, scope).await?,
+            PeerWatchFrame::Chunk(page) => view.get_or_insert_with(new_view).add(page).await?,
             PeerWatchFrame::Snapshot(last) | PeerWatchFrame::Resync(Some(last)) => {
-                Some(view.take().unwrap_or_else(new_view).finish(last, scope).await?)
+                Some(view.take().unwrap_or_else(new_view).finish(last).await?)
             }
             PeerWatchFrame::Resync(None) => Some(UpstreamInput::View(None, None)),
             PeerWatchFrame::Event(event) => {
                 self.watches.make_room(event.memory_bytes());
-                scope.may_include(&event).then(|| UpstreamInput::Event(scope.narrow_event(event)))
+                Some(UpstreamInput::Event(event))
             }
             PeerWatchFrame::CaughtUp(revision) => Some(UpstreamInput::CaughtUp(revision)),
             PeerWatchFrame::Staleness(stale_ms) => Some(UpstreamInput::Stale(stale_ms > STALE_MS)),
