@@ -56,8 +56,6 @@ struct Upstream {
     copy: Option<MapCopy>,
     awaits_snapshot: bool,
     is_open: bool,
-    /// Members of earlier releases never report this, so no upstream can resume from a copy of theirs.
-    has_caught_up: bool,
     is_stale: Option<bool>,
     /// Whether it moves at the pace of its only watcher, who reads a view in parts.
     is_paced: bool,
@@ -99,8 +97,7 @@ impl Upstreams {
             return None;
         }
 
-        let origin =
-            self.0.values().find(|upstream| is_usable(upstream) && upstream.has_caught_up && upstream.copy.is_some());
+        let origin = self.0.values().find(|upstream| is_usable(upstream) && upstream.copy.is_some());
         let (member, position, copy) = match origin.filter(|_| after.is_none()) {
             Some(origin) => (origin.member.clone(), origin.position, origin.copy.as_ref().map(MapCopy::share)),
             None => (member, after, None),
@@ -113,7 +110,6 @@ impl Upstreams {
             copy,
             awaits_snapshot: after.is_none(),
             is_open: false,
-            has_caught_up: false,
             is_stale: None,
             is_paced,
             _unused: unused.clone().drop_guard(),
@@ -143,7 +139,7 @@ impl Upstreams {
             UpstreamInput::LastPartSent => upstream.is_paced = false,
             UpstreamInput::Event(event) => upstream.receive_event(event, &budgets.events),
             UpstreamInput::CaughtUp(revision) => upstream.catch_up(revision),
-            // The member has restarted since the copy was made: it lags behind it, or runs an earlier release.
+            // The member has restarted since the copy was made, and lags behind it.
             UpstreamInput::Stale(_) if upstream.awaits_snapshot => upstream.end(&SourceEnd::Disconnected),
             UpstreamInput::Stale(is_stale) => upstream.report_state(Some(is_stale)),
             UpstreamInput::Ended(end) => upstream.end(&end),
@@ -241,7 +237,6 @@ impl Upstream {
     }
 
     fn catch_up(&mut self, revision: Revision) {
-        self.has_caught_up = true;
         let reached = EventId { revision, ordinal: u32::MAX };
         if !self.covers(Some(reached)) {
             return;

@@ -58,16 +58,6 @@ fn a_late_watcher_gets_the_copy_only_with_what_the_replica_has_since_applied() {
 }
 
 #[test]
-fn a_member_of_an_earlier_release_is_asked_for_each_snapshot_and_sends_events_once() {
-    let upstreams = &mut Upstreams::default();
-    add(upstreams, 1, None);
-    receive(upstreams, 1, [UpstreamInput::Opened, empty_map()]);
-    let request = add(upstreams, 2, None).1.unwrap();
-    receive(upstreams, 2, [UpstreamInput::Opened, empty_map()]);
-    assert!(request.after.is_none() && request.unused.is_cancelled());
-}
-
-#[test]
 fn a_watcher_that_resumes_from_the_past_shares_the_stream_once_it_has_caught_up() {
     let upstreams = &mut Upstreams::default();
     let shared = add(upstreams, 1, after(5)).1.unwrap();
