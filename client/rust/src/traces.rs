@@ -3,10 +3,11 @@
 //! Only a call inside a span of the application gets a span, so background renewals start no traces.
 
 use coterie_proto::v1;
-use coterie_proto::v1::operation::Request;
 use opentelemetry::context::FutureExt as _;
 use opentelemetry::trace::{SpanKind, Status, TraceContextExt as _, Tracer as _};
 use opentelemetry::{Context, KeyValue, global};
+
+mod methods;
 
 /// The span of one call, as the context that holds it. Dropping it ends the span.
 pub(crate) struct CallSpan(Option<Context>);
@@ -24,7 +25,7 @@ impl CallSpan {
 
     /// Starts the span of an operation of the shared stream, and adds its context to the operation.
     pub(crate) fn for_operation(operation: &mut v1::Operation) -> Self {
-        let span = Self::start(method(operation));
+        let span = Self::start(methods::method(operation));
         operation.traceparent = span.0.as_ref().map(traceparent).unwrap_or_default();
         span
     }
@@ -71,51 +72,4 @@ fn traceparent(context: &Context) -> String {
     let span = context.span();
     let span = span.span_context();
     format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), span.trace_flags())
-}
-
-/// Returns the gRPC method that an operation stands for.
-fn method(operation: &v1::Operation) -> &'static str {
-    match &operation.request {
-        Some(Request::Put(_)) => "coterie.v1.Maps/Put",
-        Some(Request::Get(_)) => "coterie.v1.Maps/Get",
-        Some(Request::Delete(_)) => "coterie.v1.Maps/Delete",
-        Some(Request::List(_)) => "coterie.v1.Maps/List",
-        Some(Request::Acquire(_)) => "coterie.v1.Locks/Acquire",
-        Some(Request::RenewLock(_)) => "coterie.v1.Locks/Renew",
-        Some(Request::ReleaseLock(_)) => "coterie.v1.Locks/Release",
-        Some(Request::GetLock(_)) => "coterie.v1.Locks/Get",
-        Some(Request::Submit(_)) => "coterie.v1.Tasks/Submit",
-        Some(Request::Ack(_)) => "coterie.v1.Tasks/Ack",
-        Some(Request::Fail(_)) => "coterie.v1.Tasks/Fail",
-        Some(Request::Requeue(_)) => "coterie.v1.Tasks/Requeue",
-        Some(Request::Extend(_)) => "coterie.v1.Tasks/Extend",
-        Some(Request::ListDead(_)) => "coterie.v1.Tasks/ListDead",
-        Some(Request::Redrive(_)) => "coterie.v1.Tasks/Redrive",
-        Some(Request::Purge(_)) => "coterie.v1.Tasks/Purge",
-        Some(Request::Send(_)) => "coterie.v1.Messages/Send",
-        Some(Request::Reply(_)) => "coterie.v1.Messages/Reply",
-        Some(Request::ListWaiting(_)) => "coterie.v1.Tasks/ListWaiting",
-        Some(Request::CancelTask(_)) => "coterie.v1.Tasks/CancelTask",
-        Some(Request::PurgeWaiting(_)) => "coterie.v1.Tasks/PurgeWaiting",
-        Some(Request::Touch(_)) => "coterie.v1.Maps/Touch",
-        Some(Request::Add(_)) => "coterie.v1.Maps/Add",
-        Some(Request::Transact(_)) => "coterie.v1.Maps/Transact",
-        Some(Request::SetSchedule(_)) => "coterie.v1.Tasks/SetSchedule",
-        Some(Request::DeleteSchedule(_)) => "coterie.v1.Tasks/DeleteSchedule",
-        Some(Request::ListSchedules(_)) => "coterie.v1.Tasks/ListSchedules",
-        Some(Request::GetQueue(_)) => "coterie.v1.Tasks/Get",
-        Some(Request::Drain(_)) => "coterie.v1.Tasks/Drain",
-        Some(Request::Start(_)) => "coterie.v1.Tasks/Start",
-        Some(Request::Heartbeat(_)) => "coterie.v1.Tasks/Heartbeat",
-        Some(Request::TakePermits(_)) => "coterie.v1.Maps/TakePermits",
-        Some(Request::WaitForNumber(_)) => "coterie.v1.Maps/WaitForNumber",
-        Some(Request::WaitForMembers(_)) => "coterie.v1.Groups/WaitForMembers",
-        Some(Request::GetShards(_)) => "coterie.v1.Groups/GetShards",
-        Some(Request::ReleaseShards(_)) => "coterie.v1.Groups/ReleaseShards",
-        Some(Request::SendToOwner(_)) => "coterie.v1.Messages/SendToOwner",
-        Some(Request::FailShard(_)) => "coterie.v1.Groups/FailShard",
-        Some(Request::GetFenced(_)) => "coterie.v1.Maps/GetFenced",
-        Some(Request::ConfigureQueue(_)) => "coterie.v1.Tasks/ConfigureQueue",
-        _ => "coterie.v1.Operations/Stream",
-    }
 }

@@ -3,7 +3,7 @@
 //! The comment after a unary method names its policy, and its lane if that is not the policy's usual one:
 //! `// SDK: release, lane settlements`. The comment of a field of `Operation` names the method that it calls.
 
-use heck::ToShoutySnakeCase as _;
+use heck::{ToShoutySnakeCase as _, ToUpperCamelCase as _};
 use prost_types::{FieldDescriptorProto, FileDescriptorProto, MethodDescriptorProto};
 
 use crate::reflect::short_name;
@@ -56,7 +56,7 @@ impl Method<'_> {
 }
 
 /// Returns the files, by their paths below `client`.
-pub(crate) fn generate(file: &FileDescriptorProto) -> Result<[(&'static str, String); 4], String> {
+pub(crate) fn generate(file: &FileDescriptorProto) -> Result<[(&'static str, String); 5], String> {
     let mut methods = Vec::new();
     for (service_index, service) in (0..).zip(&file.service).filter(|(_, service)| service.name() != "Operations") {
         for (index, rpc) in (0..).zip(&service.method) {
@@ -70,6 +70,7 @@ pub(crate) fn generate(file: &FileDescriptorProto) -> Result<[(&'static str, Str
         ("go/routes.go", go(&methods)),
         ("java/client/src/main/java/dev/coterie/Route.java", java(&methods)),
         ("python/src/coterie/_methods.py", python(&methods)),
+        ("rust/src/traces/methods.rs", rust(&methods)),
         ("typescript/src/transport/lanes.ts", typescript(&methods)),
     ])
 }
@@ -226,6 +227,29 @@ METHODS: dict[str, tuple[str, Lane]] = {{
 RESULT_FIELDS = {{
 {results}}}
 """The field of `Result`, where it differs."""
+"#
+    )
+}
+
+fn rust(methods: &[Method<'_>]) -> String {
+    let arm = |method: &Method<'_>| {
+        let [request, _] = method.fields?;
+        let variant = request.name().to_upper_camel_case();
+        Some(format!("        Some(Request::{variant}(_)) => \"coterie.v1.{}\",\n", method.path()))
+    };
+    let arms: String = methods.iter().filter_map(arm).collect();
+    format!(
+        r#"// {HEADER}
+
+use coterie_proto::v1::Operation;
+use coterie_proto::v1::operation::Request;
+
+/// Returns the gRPC method that an operation stands for.
+pub(super) fn method(operation: &Operation) -> &'static str {{
+    match &operation.request {{
+{arms}        Some(Request::Cancel(_)) | None => "coterie.v1.Operations/Stream",
+    }}
+}}
 "#
     )
 }
