@@ -132,10 +132,10 @@ async fn from_cluster(
     consistency: Consistency,
     printer: &mut EntryPrinter,
 ) -> anyhow::Result<()> {
-    let mut pages = map.list(prefix).page_size(PAGE_ENTRIES_MAX).consistency(consistency);
-    while let Some(page) = pages.next_with_expiries().await {
-        let (page, expiries) = page?;
-        if let Some(expiries) = expiries {
+    let mut pages = map.list(prefix).page_size(PAGE_ENTRIES_MAX).consistency(consistency).with_expiries();
+    while let Some(page) = pages.next().await {
+        let page = page?;
+        if let Some(expiries) = &page.expiries {
             for entry in &page.entries {
                 printer.print_live(entry, expiries.get(&entry.key).copied().unwrap_or_default())?;
             }

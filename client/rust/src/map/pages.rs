@@ -22,11 +22,9 @@ use crate::types::{Consistency, Revision};
 /// How often [`Pages::all`] starts a listing. A map that changes faster than a replica can keep its view fails each time.
 const LISTINGS_MAX: usize = 5;
 
-/// What ends the entries of a page, by key. A permanent entry is not listed.
-type Expiries = BTreeMap<String, Expiry>;
-
 /// One page of a map's entries, in key order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct Page {
     /// The entries. A listing without entries has one empty page.
     pub entries: Vec<Entry>,
@@ -34,6 +32,10 @@ pub struct Page {
     pub revision: Revision,
     /// For a stale read, the time since the replica last heard from its leader. Otherwise zero.
     pub stale_for: Duration,
+    /// What ends the entries, by key. A permanent entry is not listed. `None` without [`Pages::with_expiries`], and until
+    /// the cluster's upgrade from the previous release has finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiries: Option<BTreeMap<String, Expiry>>,
 }
 
 /// A [`Stream`] of pages, returned by [`Map::list`]. It reads each page on demand, and ends after the last page or an
@@ -103,24 +105,16 @@ impl Pages {
         self
     }
 
+    /// Also reads what ends each entry, into [`Page::expiries`].
+    #[must_use]
+    pub fn with_expiries(mut self) -> Self {
+        self.with_expiries = true;
+        self
+    }
+
     /// Returns the next page, or `None` after the last. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Page, Error>> {
         StreamExt::next(self).await
-    }
-
-    /// Like [`Pages::next`], and also returns what ends the page's entries, by key. That is `None` while the cluster is
-    /// below machine version 14, where each page is a separate read. Do not mix it with `next` in one listing.
-    pub async fn next_with_expiries(&mut self) -> Option<Result<(Page, Option<Expiries>), Error>> {
-        self.with_expiries = true;
-        let response = std::future::poll_fn(|context| self.poll_response(context)).await?;
-        Some(response.map(|mut response| {
-            let expiries = std::mem::take(&mut response.expiries).into_iter().map(|expiry| {
-                let ttl = (expiry.ttl_ms > 0).then(|| Duration::from_millis(expiry.ttl_ms));
-                (expiry.key, Expiry { at: time_from_ms(expiry.expires_ms), ephemeral: expiry.ephemeral, ttl })
-            });
-            let expiries = (!response.view.is_empty()).then(|| expiries.collect());
-            (page(response), expiries)
-        }))
     }
 
     /// Reads all remaining pages and collects their entries in memory. If it has read from the first page, it starts
@@ -161,8 +155,12 @@ impl Pages {
             }
         })
     }
+}
 
-    fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<v1::ListEntriesResponse, Error>>> {
+impl Stream for Pages {
+    type Item = Result<Page, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             match &mut self.next {
                 Cursor::Start => self.next = Cursor::Loading(self.fetch(String::new(), String::new())),
@@ -177,7 +175,7 @@ impl Pages {
                     if let Some(last) = response.entries.last().filter(|_| response.more) {
                         self.next = Cursor::After { key: last.key.clone(), view: response.view.clone() };
                     }
-                    return Poll::Ready(Some(Ok(response)));
+                    return Poll::Ready(Some(Ok(page(response, self.with_expiries))));
                 }
                 Cursor::End => return Poll::Ready(None),
             }
@@ -185,15 +183,17 @@ impl Pages {
     }
 }
 
-impl Stream for Pages {
-    type Item = Result<Page, Error>;
+fn page(response: v1::ListEntriesResponse, with_expiries: bool) -> Page {
+    let v1::ListEntriesResponse { entries, revision, stale_ms, view, expiries, .. } = response;
+    let expiries = expiries.into_iter().map(|expiry| {
+        let ttl = (expiry.ttl_ms > 0).then(|| Duration::from_millis(expiry.ttl_ms));
+        (expiry.key, Expiry { at: time_from_ms(expiry.expires_ms), ephemeral: expiry.ephemeral, ttl })
+    });
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_response(context).map_ok(page)
+    Page {
+        entries: entries.into_iter().map(Into::into).collect(),
+        revision: Revision(revision),
+        stale_for: Duration::from_millis(stale_ms),
+        expiries: (with_expiries && !view.is_empty()).then(|| expiries.collect()),
     }
-}
-
-fn page(v1::ListEntriesResponse { entries, revision, stale_ms, .. }: v1::ListEntriesResponse) -> Page {
-    let entries = entries.into_iter().map(Into::into).collect();
-    Page { entries, revision: Revision(revision), stale_for: Duration::from_millis(stale_ms) }
 }

@@ -142,7 +142,7 @@ fn a_map_is_listed_during_an_upgrade() {
         set_all(&map, 0).await;
 
         assert_whole(&map.list("").page_size(50).all().await.expect("list"));
-        let (_, expiries) = map.list("").next_with_expiries().await.expect("a page").expect("list");
-        assert_eq!(expiries, None, "an export must read them itself");
+        let page = map.list("").with_expiries().next().await.expect("a page").expect("list");
+        assert_eq!(page.expiries, None, "an export must read them itself");
     });
 }
