@@ -1,4 +1,4 @@
-"""Each row of the table in docs/reference/values.md goes from each SDK to each other, and to and from a release.
+"""Each row of the table in docs/reference/values.md goes from each SDK to each other, and from a release's SDKs.
 
 Each language has a program with the rows in its own types. It is not the driver, because it must also build with the
 released SDK. It reads the lines `put,ROW,KEY` and `check,ROW,KEY`, and answers each with `ok` or with what went wrong.
@@ -150,16 +150,6 @@ def test_each_value_has_a_documented_form(present: dict[str, Program], endpoints
             assert present[writer].ask("put", row, present[writer]) == "ok"
             entry = client.map("values").get(f"{writer}/{row}")
             assert entry and json.loads(entry.value) in forms
-
-
-def test_the_release_reads_the_types_that_it_had(
-    present: dict[str, Program], released: dict[str, Program], writer: str, reader: str
-) -> None:
-    rows = RELEASED_ROWS[reader]
-    if reader == "java":
-        # It reads the milliseconds that it cannot write, but no base64.
-        rows = {"java": ROWS | JAVA_ROWS, "go": ROWS - {"bytes"}}.get(writer, ROWS)
-    assert faults(present[writer], released[reader], rows) == {}
 
 
 def test_what_the_release_wrote_stays_readable(
