@@ -41,6 +41,24 @@ async fn until_unreadable(cluster: &Cluster, node: u64) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_replica_takes_a_snapshot_after_a_raise_however_short_its_log() {
+    let cluster = Cluster::with_snapshots_every(3, 1_000_000).await.form().await;
+    let (revision, _) = cluster.commit(create("a")).await;
+    for node in cluster.nodes() {
+        cluster.applied(node, revision).await;
+        assert!(!cluster.has_snapshot(node));
+    }
+
+    cluster.commit(Command::RaiseVersion(MACHINE_VERSION)).await;
+    within(async {
+        while !cluster.nodes().into_iter().all(|node| cluster.has_snapshot(node)) {
+            tokio::time::sleep(Duration::from_millis(10)).await; // waits for a condition
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_stops_at_an_unsupported_version_and_resumes_with_a_newer_release() {
     let mut cluster = raised(1_000_000).await;
     let (revision, _) = cluster.commit(create("c")).await;
