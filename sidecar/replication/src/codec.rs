@@ -167,9 +167,9 @@ pub(crate) enum Kind {
     TransferLeader = 4,
     /// The recorded configuration of a primary-backup partition.
     Configuration = 5,
-    /// Asks for a replica's stored vote. Since machine version 5.
+    /// Asks for a replica's stored vote.
     StoredVote = 6,
-    /// Asks the leader for the index that a follower's reads must see. Since machine version 5.
+    /// Asks the leader for the index that a follower's reads must see.
     ReadIndex = 7,
 }
 

@@ -11,7 +11,7 @@ pub struct LeaderEpoch {
     pub predecessor: u64,
     /// The last index of that epoch's log that this leader had.
     pub predecessor_index: u64,
-    /// The majority of the listed members. 0 if claims need none: by configuration, or under a leader of an earlier release.
+    /// The majority of the listed members. 0 if claims need none: by configuration, or under a leader of the previous release.
     pub quorum: u32,
     /// Whether the epoch serves no claims, because another fork may serve them or may have promised some.
     pub lacks_majority: bool,

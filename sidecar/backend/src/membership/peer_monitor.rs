@@ -327,8 +327,6 @@ impl PeerMonitor {
         let round_trip = sent.elapsed();
         self.0.env.latencies.peer_round_trip.observe(round_trip);
         let peer::HelloResponse { from, known, refused, wire_version, newest_wire_version, wall_ms } = response;
-        // A peer that reports no version has accepted this member's oldest, or it would have refused the hello.
-        let wire_version = if wire_version == 0 { self.0.own.versions.wire.oldest } else { wire_version };
         let hello = peer::HelloRequest { wire_version, newest_wire_version, from, known, relayed: false };
         if hello.from.as_ref().is_some_and(|from| from.member != member.0) {
             tracing::warn!(%member, "a different member answers at the peer's address");

@@ -47,7 +47,7 @@ impl Fork {
 
     /// Switches to the fork of this leader epoch. Traffic of other forks is dropped from then on.
     pub(crate) fn follow_epoch(&self, epoch: LeaderEpoch) {
-        // A member of an earlier release passes an epoch on without its quorum.
+        // A member of the previous release passes an epoch on without its quorum.
         let known = self.epoch();
         if known.id == epoch.id && known.quorum >= epoch.quorum {
             return;

@@ -135,7 +135,7 @@ async fn feed(
     }
 }
 
-/// Sends a heartbeat beside the stream. A backup of an earlier release rejects it.
+/// Sends a heartbeat beside the stream.
 async fn send_heartbeat(memory: &MemoryEngine, route: Route, target: &Target) -> Option<()> {
     let Dependencies { id, generation, transport, .. } = &memory.deps;
     let heartbeat = memory.state().protocol.unordered_heartbeat(memory.now_ms())?;

@@ -51,7 +51,7 @@ async fn peers_need_a_common_wire_version_and_a_refusal_names_both_ranges() {
     let (one, next, later) = (speaks("a", 4, 4), speaks("b", 4, 5), speaks("c", 5, 6));
     assert_eq!(one.handle_hello(next.hello(), None).await.refused, "");
     assert_eq!(next.handle_hello(one.hello(), None).await.refused, "");
-    // A peer that advertises only one version gets as far as the check of its machine version.
+    // A newest version of 0 advertises only the oldest.
     let before = peer::HelloRequest { newest_wire_version: 0, ..one.hello() };
     assert_eq!(next.handle_hello(before, None).await.refused, "");
     let refused = one.handle_hello(later.hello(), None).await.refused;

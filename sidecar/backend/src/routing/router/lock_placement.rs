@@ -1,5 +1,5 @@
-//! Places locks. From machine version 2 on, using a lock records nothing: a lock without a record lives in its *default
-//! partition*, which follows from its name.
+//! Places locks. Using a lock records nothing: a lock without a record lives in its *default partition*, which
+//! follows from its name.
 //!
 //! Two changes of the registry move a lock out of that partition. Each first reserves the name there, which succeeds
 //! only while the lock is free:
