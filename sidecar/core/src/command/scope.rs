@@ -5,7 +5,7 @@ use super::group::GroupEvent;
 use super::map::MapEvent;
 use crate::ids::{MemberId, MemberName, Token};
 
-/// The part of a primitive that a watch follows. A watcher may be sent more, as members of earlier releases do.
+/// The part of a primitive that a watch follows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WatchScope {
     /// Everything but a group's shards.
