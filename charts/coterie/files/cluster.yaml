@@ -618,7 +618,8 @@ spec:
                   maxMachineVersion:
                     description: |-
                       The highest machine version that the members activate. Set it to the active version before an upgrade, so that
-                      the Cluster can go back to the earlier release. It must be at least 13. A number below the active version counts as that version.
+                      the Cluster can go back to the earlier release. It must be at least the version of the previous release. A number
+                      below the active version counts as that version.
                     format: int32
                     minimum: 1.0
                     nullable: true

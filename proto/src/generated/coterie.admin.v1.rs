@@ -46,7 +46,7 @@ pub struct StatusResponse {
     /// 0 unless the cluster was restored from a backup or from copied volumes.
     #[prost(uint32, tag = "13")]
     pub timeline: u32,
-    /// The last generation that the cluster has issued. 0 from earlier releases.
+    /// The last generation that the cluster has issued. 0 from the previous release.
     #[prost(uint64, tag = "23")]
     pub generation: u64,
     /// Of the partition groups with rules or a quota, created or not.
@@ -662,7 +662,7 @@ pub mod admin_client {
             self.inner.unary(req, path, codec).await
         }
         /// Replaces the rules and the quota of a partition group. The group need not exist yet: call this before it is created
-        /// or restored, and it is never open. Needs machine version 11. Idempotent.
+        /// or restored, and it is never open. Idempotent.
         pub async fn set_tenancy(
             &mut self,
             request: impl tonic::IntoRequest<super::SetTenancyRequest>,
@@ -742,7 +742,7 @@ pub mod admin_client {
             self.inner.unary(req, path, codec).await
         }
         /// Ends the hold on a namespace's former default partition group. Terms and tokens rise, and no data moves. It fails
-        /// while the namespace has a client sidecar. Needs machine version 13. Idempotent.
+        /// while the namespace has a client sidecar. Idempotent.
         pub async fn move_namespace(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveNamespaceRequest>,
@@ -966,7 +966,7 @@ pub mod admin_server {
             tonic::Status,
         >;
         /// Replaces the rules and the quota of a partition group. The group need not exist yet: call this before it is created
-        /// or restored, and it is never open. Needs machine version 11. Idempotent.
+        /// or restored, and it is never open. Idempotent.
         async fn set_tenancy(
             &self,
             request: tonic::Request<super::SetTenancyRequest>,
@@ -990,7 +990,7 @@ pub mod admin_server {
             tonic::Status,
         >;
         /// Ends the hold on a namespace's former default partition group. Terms and tokens rise, and no data moves. It fails
-        /// while the namespace has a client sidecar. Needs machine version 13. Idempotent.
+        /// while the namespace has a client sidecar. Idempotent.
         async fn move_namespace(
             &self,
             request: tonic::Request<super::MoveNamespaceRequest>,

@@ -142,7 +142,7 @@ pub struct Identity {
     /// Where the sender's logs ended when its process started.
     #[prost(message, repeated, tag = "13")]
     pub marks: ::prost::alloc::vec::Vec<Mark>,
-    /// The timing profile in the sender's configuration. Empty: normal. All voters must have the same.
+    /// The timing profile in the sender's configuration. All voters must have the same.
     #[prost(string, tag = "14")]
     pub timing: ::prost::alloc::string::String,
     /// Whether the sender is about to stop and should not lead any partition.
@@ -164,13 +164,13 @@ pub struct Identity {
     /// The timeline in which it has continued.
     #[prost(uint32, tag = "20")]
     pub timeline: u32,
-    /// The generation in which it has continued. 0 from earlier releases.
+    /// The generation in which it has continued. 0 from the previous release.
     #[prost(uint64, tag = "30")]
     pub continued_generation: u64,
-    /// Only between members. Earlier releases send none.
+    /// Only between members.
     #[prost(message, optional, tag = "21")]
     pub delays: ::core::option::Option<Delays>,
-    /// The longest session timeout of the sender and of the client sidecars that have sent it a hello. 0 from earlier releases.
+    /// The longest session timeout of the sender and of the client sidecars that have sent it a hello. 0 from the previous release.
     #[prost(uint64, tag = "22")]
     pub session_timeout_ms: u64,
     /// The longest `session_timeout_ms` that this run has heard from other members.
@@ -298,7 +298,7 @@ pub struct HelloResponse {
     /// Why the caller is rejected. Empty: it is accepted.
     #[prost(string, tag = "3")]
     pub refused: ::prost::alloc::string::String,
-    /// The oldest version that the receiver supports. 0: it supports the caller's oldest.
+    /// The oldest version that the receiver supports.
     #[prost(uint32, tag = "4")]
     pub wire_version: u32,
     /// The newest version that the receiver supports.
@@ -390,7 +390,7 @@ pub struct Opening {
     /// Rises with each new route of the same run, and with each connection of its link.
     #[prost(uint64, tag = "6")]
     pub route: u64,
-    /// A hash of the name that was dialled and of the link's purpose, or 0 from an older release. Only links with the same value
+    /// A hash of the name that was dialled and of the link's purpose, or 0 on a reverse link. Only links with the same value
     /// replace each other: an outdated address may lead the route of another name to the same member.
     #[prost(uint64, tag = "7")]
     pub dialled: u64,
@@ -714,7 +714,7 @@ pub struct SessionAlive {
     /// The pending releases of leaders on this session, and how long each may take.
     #[prost(message, repeated, tag = "5")]
     pub releases: ::prost::alloc::vec::Vec<Release>,
-    /// Absent from a release before machine version 8.
+    /// Set if the session is alive.
     #[prost(message, optional, tag = "6")]
     pub claims: ::core::option::Option<SessionClaims>,
     #[prost(oneof = "session_alive::Result", tags = "1, 2, 3, 4")]
@@ -761,19 +761,19 @@ pub struct WatchRequest {
     /// If set, the tasks that are delivered to consumers on other sidecars may be left out.
     #[prost(string, tag = "6")]
     pub watcher: ::prost::alloc::string::String,
-    /// Of a map: other keys may be left out.
+    /// Of a map: other keys are left out.
     #[prost(string, tag = "7")]
     pub prefix: ::prost::alloc::string::String,
     /// Of a group: all but its election and the members on `watcher` may be left out.
     #[prost(bool, tag = "8")]
     pub own_members: bool,
-    /// Of a lock: other requests may be left out.
+    /// Of a lock: the events of other requests are left out.
     #[prost(uint64, optional, tag = "9")]
     pub token: ::core::option::Option<u64>,
     /// The caller decodes the frame that ends the first view or the replayed events.
     #[prost(bool, tag = "10")]
     pub wants_caught_up: bool,
-    /// Of a group: the events of members, and all members but the leader, may be left out.
+    /// Of a group: the events of members are left out, and all members but the leader may be.
     #[prost(bool, tag = "11")]
     pub election: bool,
     /// The caller decodes deliveries with details. No consumer of another caller asks for them.
@@ -804,7 +804,7 @@ pub struct WatchFrame {
 /// The request of `Peer.Directory`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegistryRequest {
-    /// The newest machine version that the caller supports. 0: 7 or lower.
+    /// The newest that the caller supports. Only the previous release reads it.
     #[prost(uint32, tag = "1")]
     pub machine_version: u32,
     /// If set, `registry` may be left empty unless its revision is higher.
@@ -817,7 +817,7 @@ pub struct SubscribeRequest {
     /// The caller's name.
     #[prost(string, tag = "1")]
     pub member: ::prost::alloc::string::String,
-    /// The newest one that the caller supports. 0: version 12.
+    /// As in `RegistryRequest`.
     #[prost(uint32, tag = "2")]
     pub machine_version: u32,
 }
@@ -950,7 +950,7 @@ pub struct RegistryResponse {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub revision: u64,
-    /// The active machine version. 0 means 1.
+    /// The active machine version.
     #[prost(uint32, tag = "5")]
     pub machine_version: u32,
     /// For an in-memory management group, the leader epoch.
@@ -958,8 +958,7 @@ pub struct RegistryResponse {
     pub leader_epoch: ::core::option::Option<LeaderEpoch>,
     #[prost(string, optional, tag = "7")]
     pub default_partition_group: ::core::option::Option<::prost::alloc::string::String>,
-    /// If set, `registry` holds only the changes since this revision. It is the `known_revision` of a caller with machine
-    /// version 8 or higher.
+    /// If set, `registry` holds only the changes since this revision. It is the caller's `known_revision`.
     #[prost(uint64, tag = "8")]
     pub changes_since: u64,
     /// The encoded rules, quotas, held defaults and identities of clients that belong to `registry`. Empty: there are none.
@@ -1287,8 +1286,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("coterie.peer.v1.Peer", "Directory"));
             self.inner.unary(req, path, codec).await
         }
-        /// Streams what a client sidecar needs of the receiver's cluster view: at once, and whenever that changes. It is
-        /// UNIMPLEMENTED below machine version 8, where client sidecars poll `Directory`.
+        /// Streams what a client sidecar needs of the receiver's cluster view: at once, and whenever that changes.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoRequest<super::SubscribeRequest>,
@@ -1431,7 +1429,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("coterie.peer.v1.Peer", "DescribeReplica"));
             self.inner.unary(req, path, codec).await
         }
-        /// Waits at a partition's leader for permits of a rate limiter. Cancelling the call leaves the queue. Machine version 9.
+        /// Waits at a partition's leader for permits of a rate limiter. Cancelling the call leaves the queue.
         pub async fn take_permits(
             &mut self,
             request: impl tonic::IntoRequest<super::TakePermitsRequest>,

@@ -2213,8 +2213,7 @@ pub struct Task {
     /// How many attempts are used, this one included. A redrive starts again at 1.
     #[prost(uint32, tag = "6")]
     pub attempts_used: u32,
-    /// How many attempts are allowed. 0: the sidecar or the cluster is too old for Start, Heartbeat, the `retry` of
-    /// Requeue, `attempts_used` and `hold_ms`, and keeps no `reason` of a Requeue.
+    /// How many attempts are allowed.
     #[prost(uint32, tag = "7")]
     pub max_attempts: u32,
     /// How long the consumer may hold the task without an extension. 0: no limit.
@@ -8013,8 +8012,7 @@ pub mod tasks_client {
             req.extensions_mut().insert(GrpcMethod::new("coterie.v1.Tasks", "Submit"));
             self.inner.unary(req, path, codec).await
         }
-        /// Adds a task to a sequence. It is the same as Submit, except that a sidecar without sequences rejects it instead of
-        /// ignoring `sequence`.
+        /// Adds a task to a sequence. It is the same as Submit.
         pub async fn submit_in_sequence(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitRequest>,
@@ -8543,8 +8541,7 @@ pub mod tasks_server {
             &self,
             request: tonic::Request<super::SubmitRequest>,
         ) -> std::result::Result<tonic::Response<super::TaskState>, tonic::Status>;
-        /// Adds a task to a sequence. It is the same as Submit, except that a sidecar without sequences rejects it instead of
-        /// ignoring `sequence`.
+        /// Adds a task to a sequence. It is the same as Submit.
         async fn submit_in_sequence(
             &self,
             request: tonic::Request<super::SubmitRequest>,

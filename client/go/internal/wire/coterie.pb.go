@@ -9778,10 +9778,8 @@ type Task struct {
 	Schedule     string `protobuf:"bytes,4,opt,name=schedule,proto3" json:"schedule,omitempty"`                              // The name of the schedule that submitted the task. Empty: a producer did.
 	DueMs        uint64 `protobuf:"varint,5,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`                      // For the task of a schedule, its due time in Unix milliseconds.
 	AttemptsUsed uint32 `protobuf:"varint,6,opt,name=attempts_used,json=attemptsUsed,proto3" json:"attempts_used,omitempty"` // How many attempts are used, this one included. A redrive starts again at 1.
-	// How many attempts are allowed. 0: the sidecar or the cluster is too old for Start, Heartbeat, the `retry` of
-	// Requeue, `attempts_used` and `hold_ms`, and keeps no `reason` of a Requeue.
-	MaxAttempts uint32 `protobuf:"varint,7,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
-	HoldMs      uint64 `protobuf:"varint,8,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"` // How long the consumer may hold the task without an extension. 0: no limit.
+	MaxAttempts  uint32 `protobuf:"varint,7,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`    // How many attempts are allowed.
+	HoldMs       uint64 `protobuf:"varint,8,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                   // How long the consumer may hold the task without an extension. 0: no limit.
 	// Stop the work once heartbeats have had no response for so long: another consumer may have the task. It is the shorter of
 	// the hold time and the sidecar's session timeout.
 	HeartbeatTimeoutMs uint64 `protobuf:"varint,9,opt,name=heartbeat_timeout_ms,json=heartbeatTimeoutMs,proto3" json:"heartbeat_timeout_ms,omitempty"`

@@ -2221,8 +2221,7 @@ type TasksClient interface {
 	// Adds a task and waits for the stage that `complete_when` names. The call returns before its deadline in any case.
 	// If the task has not finished by then, continue with Wait.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*TaskState, error)
-	// Adds a task to a sequence. It is the same as Submit, except that a sidecar without sequences rejects it instead of
-	// ignoring `sequence`.
+	// Adds a task to a sequence. It is the same as Submit.
 	SubmitInSequence(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*TaskState, error)
 	// Waits until a submitted task finishes, at most until the deadline. Any sidecar can serve the call.
 	Wait(ctx context.Context, in *WaitTaskRequest, opts ...grpc.CallOption) (*TaskState, error)
@@ -2545,8 +2544,7 @@ type TasksServer interface {
 	// Adds a task and waits for the stage that `complete_when` names. The call returns before its deadline in any case.
 	// If the task has not finished by then, continue with Wait.
 	Submit(context.Context, *SubmitRequest) (*TaskState, error)
-	// Adds a task to a sequence. It is the same as Submit, except that a sidecar without sequences rejects it instead of
-	// ignoring `sequence`.
+	// Adds a task to a sequence. It is the same as Submit.
 	SubmitInSequence(context.Context, *SubmitRequest) (*TaskState, error)
 	// Waits until a submitted task finishes, at most until the deadline. Any sidecar can serve the call.
 	Wait(context.Context, *WaitTaskRequest) (*TaskState, error)

@@ -78,8 +78,7 @@ pub mod peer_server {
             tonic::Response<crate::peer::ListReplicasResponse>,
             tonic::Status,
         >;
-        /// Streams what a client sidecar needs of the receiver's cluster view: at once, and whenever that changes. It is
-        /// UNIMPLEMENTED below machine version 8, where client sidecars poll `Directory`.
+        /// Streams what a client sidecar needs of the receiver's cluster view: at once, and whenever that changes.
         async fn ping(
             &self,
             request: tonic::Request<crate::peer::PingRequest>,
