@@ -50,7 +50,7 @@ QUICK_TEST := COTERIE_THREADS=1 COTERIE_TEST_SIDECARS=clients $(TEST) $(TOOLS:%=
 # tests/tidy checks that none is missing.
 QUICK_TESTS := core fresh memory reference rules store wires
 SNIPPET_TESTS := go java mixed python typescript
-PROGRAM_TESTS := api_reference cluster command_line conventions generated http_recording idle_sessions in_process pages partition preemption sdk stream transfers
+PROGRAM_TESTS := allocations api_reference cluster command_line conventions generated http_recording idle_sessions in_process pages partition preemption sdk stream transfers
 # The runs of the conformance suite: protocol and sidecars.
 SUITES := raft/members raft/clients primary-backup/members primary-backup/clients
 # Those that run each test on all three wires. The others run it on one.

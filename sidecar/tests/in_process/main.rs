@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod answers_sent_once;
 mod api_grpc;
 mod api_primitives;
 mod api_stream;
