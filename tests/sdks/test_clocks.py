@@ -20,16 +20,26 @@ HOLD_MS = 1_500
 """Six heartbeats."""
 OUTLASTS_LEASE_MS = 6_000
 
-GO_READS_CLOCK = "sec, nsec, mono := runtimeNow()\n"
+GO_READS_CLOCK = "sec, nsec, mono := runtimeNow()"
 GO_OFFSET = """package time
 
-import "syscall"
+import (
+	"sync/atomic"
+	"syscall"
+)
 
-func fakeSeconds() int64 {
+// Timers call Now on the runtime's own stack, where it cannot read a file.
+var fakeSeconds atomic.Int64
+
+func init() {
 	file, _ := syscall.Getenv("FAKETIME_TIMESTAMP_FILE")
-	text, _ := readFile(file)
-	offset, _ := ParseDuration(string(text))
-	return int64(offset / Second)
+	go func() {
+		for range Tick(10 * Millisecond) {
+			text, _ := readFile(file)
+			offset, _ := ParseDuration(string(text))
+			fakeSeconds.Store(int64(offset / Second))
+		}
+	}()
 }
 """
 
@@ -42,7 +52,7 @@ def driver_command(language: Language, tmp_path_factory: pytest.TempPathFactory)
 
     folder = tmp_path_factory.mktemp("go")
     package = Path(subprocess.check_output(["go", "list", "-f", "{{.Dir}}", "time"], text=True).strip())
-    stepping = (package / "time.go").read_text().replace(GO_READS_CLOCK, f"{GO_READS_CLOCK}sec += fakeSeconds()\n")
+    stepping = (package / "time.go").read_text().replace(GO_READS_CLOCK, f"{GO_READS_CLOCK}; sec += fakeSeconds.Load()")
     sources = {"time.go": stepping, "fake.go": GO_OFFSET}
     for name, source in sources.items():
         (folder / name).write_text(source)
@@ -51,6 +61,10 @@ def driver_command(language: Language, tmp_path_factory: pytest.TempPathFactory)
     overlay.write_text(json.dumps({"Replace": {f"{package / name}": f"{folder / name}" for name in sources}}))
     subprocess.run(["go", "build", "-overlay", overlay, "-o", folder / "driver", "."], cwd=SUITE / "go", check=True)
     return [folder / "driver"]
+
+
+async def hours_ahead(client: Client) -> int:
+    return round((await client.wall_clock_ms() - time.time() * 1_000) / HOUR_MS)
 
 
 async def test_a_step_of_the_wall_clock_costs_no_claim_and_stops_no_write(
@@ -69,7 +83,7 @@ async def test_a_step_of_the_wall_clock_costs_no_claim_and_stops_no_write(
     # A leap ahead would end claims at once, and a leap back would postpone their renewals.
     for hours, observed_ms in ((5, HOLD_MS), (-24, OUTLASTS_LEASE_MS)):
         clock.set(hours=hours)
-        assert round((await stepping.wall_clock_ms() - time.time() * 1_000) / HOUR_MS) == hours
+        await until(lambda: hours_ahead(stepping), hours)
         await stepping.map(name).fenced(guards[0]["fence"]).put("timer", ttl_ms=observed_ms)
         await until(lambda: here.map(name).get("timer"), None)
 
