@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use coterie_core::command::{Command, Reply};
 use coterie_core::registry::Protocol;
-use coterie_core::{ErrorCode, MemberName, PartitionId, Primitive, Rejection, Revision, SessionId};
+use coterie_core::{ErrorCode, MemberName, PartitionId, Primitive, Rejection, SessionId};
 use coterie_env::Env;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -152,8 +152,6 @@ struct SessionTable {
     sessions: BTreeMap<PartitionId, SessionSlot>,
     /// Serializes the opening of each partition's session.
     opening: BTreeMap<PartitionId, Arc<tokio::sync::Mutex<()>>>,
-    /// The last session of each partition that a leader has reported lost.
-    lost: BTreeMap<PartitionId, SessionId>,
     /// The members that may have received a keep-alive, and have answered none since.
     unanswered: BTreeSet<MemberName>,
     /// The sidecar is stopping and opens no more sessions.
@@ -255,7 +253,12 @@ impl Sessions {
         }
         let sent_ms = parts.env.clock.monotonic_ms();
         let group_generation = parts.cluster_view.group_generation(&partition.group);
-        let (revision, id) = self.open_anew(partition, deadline).await?;
+        let command =
+            Command::OpenSession { member: parts.own.clone(), incarnation: parts.incarnation, ttl_ms: parts.ttl_ms };
+        let (revision, reply) = parts.router.write(parts.router.mint(), partition, command, deadline).await?;
+        let Reply::Session(id) = reply else {
+            return Err(unexpected_reply("opening a session"));
+        };
         // An attempt with an unknown outcome may have opened the session long ago, with no keep-alive since.
         let is_gated = self.is_in_memory(partition);
         let is_confirmed = revision.0 == id.0 && !is_gated;
@@ -282,24 +285,6 @@ impl Sessions {
         // This fails only when the process stops.
         let _ = self.schedule.send(ScheduleRequest { partition: partition.clone(), id, age });
         Ok(session)
-    }
-
-    /// Opens a session that has no claims from before a loss.
-    ///
-    /// A leader reports a session lost once it is due to expire. If that leader is deposed before the expiry commits, the
-    /// partition returns the same session again, with claims that no application holds any more.
-    async fn open_anew(&self, partition: &PartitionId, deadline: Deadline) -> Result<(Revision, SessionId), Rejection> {
-        let SessionsParts { router, own, incarnation, ttl_ms, .. } = &*self.parts;
-        loop {
-            let open = Command::OpenSession { member: own.clone(), incarnation: *incarnation, ttl_ms: *ttl_ms };
-            let (revision, Reply::Session(id)) = router.write(router.mint(), partition, open, deadline).await? else {
-                return Err(unexpected_reply("opening a session"));
-            };
-            if self.lock().lost.get(partition) != Some(&id) {
-                return Ok((revision, id));
-            }
-            router.write(router.mint(), partition, Command::CloseSession(id), deadline).await?;
-        }
     }
 
     /// Starts to open a partition's session, unless it is open. [`Sessions::get_or_open`] waits for that opening.

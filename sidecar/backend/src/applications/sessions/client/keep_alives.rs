@@ -345,7 +345,6 @@ impl Sessions {
                 report.lost(!is_past_deadline);
                 slot.lose(now_ms);
                 table.sessions.remove(partition);
-                table.lost.insert(partition.clone(), id);
             }
             KeepAliveResult::NotLeader(None)
                 if is_on(Mutant::TrustUnansweredKeepAlive) && self.parts.partitions.get(partition).is_none() =>
