@@ -47,7 +47,7 @@ const REGRESSION_SEEDS_IN_MEMORY: [u64; 7] = [2, 1011, 1014, 1122, 61037, 306534
 /// The flag that adds client sidecars. A fresh seed of a batch has it, or [`TENANTS`].
 const CLIENTS: &str = "--clients";
 /// The regression seeds for `--clients`. Each list alone has every kind of fault of client sidecars.
-const CLIENT_REGRESSION_SEEDS: &[u64] = &[1, 2, 4, 2452867537, 3852840118];
+const CLIENT_REGRESSION_SEEDS: &[u64] = &[1, 2, 4, 2452867537, 3852840118, 20270110010];
 const CLIENT_REGRESSION_SEEDS_IN_MEMORY: &[u64] = &[1, 2, 4, 20270149];
 /// The flag that adds client sidecars whose rights change. One fresh seed in so many has it.
 const TENANTS: &str = "--tenants";

@@ -92,7 +92,7 @@ pub(super) struct MachineTimers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Renewal {
     Alive,
-    /// The session has already expired.
+    /// The session's expiry is due, and may be in the log.
     Expiring,
     /// Another member leads.
     NotLeading,
@@ -186,7 +186,7 @@ impl Deadlines {
             self.expiring.retain(|id, _| live.contains(id));
         }
         for (id, ttl_ms) in opened {
-            // The client of an expiring session is told that it is lost, so there is nothing to wait for.
+            // An expiring session is confirmed no more in this term, so there is nothing to wait for.
             let left_ms = if self.expiring.contains_key(&id) { 0 } else { ttl_ms + self.grace_ms };
             self.sessions.set_new(id, self.tick_ms + left_ms);
             self.renewed_ms.entry(id).or_insert(self.checked_ms);

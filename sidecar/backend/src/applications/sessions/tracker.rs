@@ -158,8 +158,9 @@ impl SessionTracker {
                 }
                 KeepAliveResult::Alive(releases)
             }
-            Renewal::Expiring => KeepAliveResult::Lost,
-            Renewal::NotLeading => KeepAliveResult::NotLeader(None),
+            // An expiry may never commit. A sidecar that took it for a loss would reopen the same session, with claims
+            // that no application holds.
+            Renewal::Expiring | Renewal::NotLeading => KeepAliveResult::NotLeader(None),
         }
     }
 
