@@ -19,6 +19,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::common::operations::patient_batch;
 use crate::common::{Sidecar, begin_client};
 
 const VALUE_BYTES: usize = 256 << 10;
@@ -42,9 +43,8 @@ async fn begin_pod(member: Arc<Sidecar>) -> (Node, String) {
 
 /// Reads the value `READS` times, so many at once.
 async fn read(api: String, at_once: u64) {
-    let request = Some(Request::Get(v1::GetEntryRequest { map: "m".into(), key: "k".into(), ..Default::default() }));
-    let operation = |id| v1::Operation { id, request: request.clone(), timeout_ms: 60_000, ..Default::default() };
-    let batch = v1::OperationBatch { operations: (1..=at_once).map(operation).collect() };
+    let get = v1::GetEntryRequest { map: "m".into(), key: "k".into(), ..Default::default() };
+    let batch = patient_batch(1..=at_once, &Request::Get(get));
     let (sender, batches) = mpsc::channel(1);
     let results = OperationsClient::connect(api).await.unwrap().stream(ReceiverStream::new(batches)).await.unwrap();
     let mut results = results.into_inner().flat_map(|batch| stream::iter(batch.unwrap().results));

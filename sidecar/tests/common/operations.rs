@@ -13,6 +13,12 @@ use tonic::Streaming;
 
 use super::Sidecar;
 
+/// Returns copies of a request that do not time out while a test fills a limit.
+pub fn patient_batch(ids: impl IntoIterator<Item = u64>, request: &Request) -> v1::OperationBatch {
+    let operation = |id| v1::Operation { id, timeout_ms: 60_000, request: Some(request.clone()), ..Default::default() };
+    v1::OperationBatch { operations: ids.into_iter().map(operation).collect() }
+}
+
 /// An operations stream, with a buffer of the results that the test has not read yet.
 pub struct Operations {
     pub sender: mpsc::Sender<v1::OperationBatch>,

@@ -2,7 +2,7 @@
 
 use crate::broken_link::until;
 use crate::budgets::{channel, limited};
-use crate::common::operations::Operations;
+use crate::common::operations::{Operations, patient_batch};
 use crate::common::{Sidecar, begin_client};
 use coterie_core::limits::{VALUE_BYTES_MAX, WATCHES_MAX};
 use coterie_proto::v1;
@@ -35,13 +35,6 @@ async fn joined(sidecar: &Sidecar) -> (Operations, u64) {
 fn submit(value: &'static str) -> Request {
     let value = value.into();
     Request::Submit(v1::SubmitRequest { group: group(), queue: "mail".to_owned(), value, ..Default::default() })
-}
-
-/// Sends operations that do not time out while a test fills a limit.
-async fn send_patiently(stream: &Operations, ids: impl IntoIterator<Item = u64>, request: &Request) {
-    let operation = |id| v1::Operation { id, timeout_ms: 60_000, request: Some(request.clone()), ..Default::default() };
-    let operations = ids.into_iter().map(operation).collect();
-    stream.sender.send(v1::OperationBatch { operations }).await.unwrap();
 }
 
 #[track_caller]
@@ -309,7 +302,7 @@ async fn a_waiting_acquire_beyond_the_limit_is_rejected_with_the_limit() {
     assert!(matches!(stream.call(2, Request::Acquire(hold.clone())).await, Response::Acquire(_)));
 
     let wait = Request::Acquire(v1::AcquireRequest { wait_ms: 600_000, ..hold });
-    send_patiently(&stream, (10..).take(WAITING_ACQUIRES_MAX), &wait).await;
+    stream.sender.send(patient_batch((10..).take(WAITING_ACQUIRES_MAX), &wait)).await.unwrap();
     assert_refused(stream.call(3, wait).await, "overloaded", "8192 acquires with wait_ms");
     drop(stream);
     sidecar.node.stop().await;
@@ -322,7 +315,7 @@ async fn a_watch_beyond_the_limit_is_rejected_with_the_limit() {
     let watch = Request::Watch(v1::WatchMapRequest { map: "quiet".to_owned(), ..Default::default() });
 
     // The membership counts as one watch.
-    send_patiently(&stream, (10..).take(WATCHES_MAX - 1), &watch).await;
+    stream.sender.send(patient_batch((10..).take(WATCHES_MAX - 1), &watch)).await.unwrap();
     assert_refused(stream.call(2, watch).await, "limit_reached", "10000 watches");
     drop(stream);
     sidecar.node.stop().await;
@@ -343,7 +336,7 @@ async fn with_unanswered_messages(sidecar: &Sidecar, count: usize, bytes: usize)
         ..Default::default()
     };
     for id in (10..).take(count) {
-        send_patiently(&stream, [id], &Request::Send(send(bytes))).await;
+        stream.sender.send(patient_batch([id], &Request::Send(send(bytes)))).await.unwrap();
         message(&mut stream, 2).await;
     }
     (stream, send(1))

@@ -25,6 +25,7 @@ use tonic::{Status, Streaming};
 
 use crate::broken_link::until;
 use crate::client_sidecars::ready_member;
+use crate::common::operations::patient_batch;
 use crate::common::{Sidecar, begin_client};
 
 const MIB: usize = 1 << 20;
@@ -377,9 +378,7 @@ async fn an_operation_beyond_the_limit_of_all_streams_is_refused_by_name() {
     member.node.stop().await;
 
     let get = v1::GetEntryRequest { map: "m".into(), key: "k".into(), ..Default::default() };
-    let request = Some(v1::operation::Request::Get(get));
-    let operation = |id| v1::Operation { id, request: request.clone(), timeout_ms: 60_000, ..Default::default() };
-    let batch = v1::OperationBatch { operations: (1..=STREAM_WINDOW as u64).map(operation).collect() };
+    let batch = patient_batch(1..=STREAM_WINDOW as u64, &v1::operation::Request::Get(get));
     let mut streams = stream::SelectAll::new();
     for _ in 0..=OPERATIONS_MAX / STREAM_WINDOW {
         let batches = stream::iter([batch.clone()]).chain(stream::pending());
