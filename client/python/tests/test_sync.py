@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import queue
 import sys
 import threading
@@ -50,6 +51,31 @@ def test_threads_share_a_client_and_a_lock(client: Client, name: str, threads: T
 
     assert sorted(threads.map(count, range(24))) == list(range(1, 25))
     assert [entry.value for entry in entries.list()] == [b"24", b"24"]
+
+
+def test_a_listing_has_the_entries_of_all_its_pages(client: Client, name: str) -> None:
+    keys = [f"{number:04}" for number in range(1_100)]
+    for some in itertools.batched(keys, 100, strict=True):
+        client.map(name).transact([], (sync.Change.put(key, "x") for key in some))
+    assert [entry.key for entry in client.map(name).list()] == keys
+
+
+def test_cancelled_work_gets_no_further_entry_of_a_page(client: Client, group: sync.Group, name: str) -> None:
+    client.map(name).transact([], (sync.Change.put(key, "x") for key in "ab"))
+    listed: list[str] = []
+
+    def work(_: Term) -> None:
+        if listed:
+            return
+        for entry in client.map(name).list():
+            listed.append(entry.key)
+            with sync.shield():
+                group.step_down()
+            until(sync.is_cancelled)
+
+    with group.join() as member:
+        member.lead(work)
+    assert listed == ["a"]
 
 
 def test_leases_are_renewed_while_the_thread_blocks(client: Client, name: str) -> None:

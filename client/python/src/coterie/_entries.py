@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from coterie._error import Error
 from coterie._fence import Fence, fence_to_wire
 from coterie._handle import Handle
+from coterie._listing import paged
 from coterie._resume import ResumingWatch
 from coterie._stream import Stream
 from coterie._transaction import Change, Condition, TransactionResult, check_revision, transaction_from_wire
@@ -189,7 +190,8 @@ class MapEntries(Handle):
             return False
         return await _none_on_mismatch(self._delete(key, revision)) or False
 
-    async def list(self, prefix: str = "") -> AsyncIterator[Entry]:
+    @paged
+    async def list(self, prefix: str = "") -> AsyncIterator[Iterable[Entry]]:
         """Yields the entries whose keys start with `prefix`, in key order.
 
         The entries are those of one revision. If the map has changed and that view is lost, as after a failover, the
@@ -207,8 +209,7 @@ class MapEntries(Handle):
                 fence=self._fence(),
             )
             page = await self.connection.read("Maps/List", message, v1.ListEntriesResponse)
-            for entry in page.entries:
-                yield _entry(entry)
+            yield map(_entry, page.entries)
             if not page.more:
                 return
             after, view = page.entries[-1].key, page.view

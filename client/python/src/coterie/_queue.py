@@ -1,7 +1,7 @@
 """The handle to a task queue, and what its producers get from it."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypedDict, Unpack
 
@@ -9,6 +9,7 @@ from coterie._codec import JSON, Codec
 from coterie._consumer import CREDIT_MAX, Consumer
 from coterie._error import Error
 from coterie._handle import GroupPart
+from coterie._listing import paged
 from coterie._retry import STREAM_BACKOFF, pauses
 from coterie._schedule import Missed, Schedule, schedule_from_wire
 from coterie._types import MemberId, limit_from_wire, limit_to_wire, period_to_wire
@@ -202,7 +203,8 @@ class Queue(GroupPart):
             message.halt_on_dead_letter = halt_on_dead_letter
         return queue_from_wire(await self.connection.write("Tasks/ConfigureQueue", message, v1.Queue, self.request))
 
-    async def waiting_tasks(self) -> AsyncIterator[WaitingTask]:
+    @paged
+    async def waiting_tasks(self) -> AsyncIterator[Iterable[WaitingTask]]:
         """Yields the ready and delayed tasks in submission order.
 
         The list is read page by page, so it may reflect concurrent changes.
@@ -210,19 +212,7 @@ class Queue(GroupPart):
         message = v1.ListWaitingRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
         while True:
             page = await self.connection.read("Tasks/ListWaiting", message, v1.ListWaitingResponse)
-            for item in page.tasks:
-                delayed, member = item.status == v1.TASK_STATUS_DELAYED, MemberId(item.member) if item.member else None
-                yield WaitingTask(
-                    item.task,
-                    item.value,
-                    delayed,
-                    item.priority,
-                    item.attempts,
-                    member,
-                    item.submitted_ms / 1_000,
-                    item.sequence,
-                    item.blocked,
-                )
+            yield map(_waiting_task, page.tasks)
             if not page.more:
                 return
             message.after = page.tasks[-1].task
@@ -243,7 +233,8 @@ class Queue(GroupPart):
         message = v1.PurgeWaitingRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
         return (await self.connection.write("Tasks/PurgeWaiting", message, v1.CancelTasksResponse, self.request)).count
 
-    async def dead_letters(self) -> AsyncIterator[DeadLetter]:
+    @paged
+    async def dead_letters(self) -> AsyncIterator[Iterable[DeadLetter]]:
         """Yields the dead letters in submission order.
 
         The list is read page by page, so it may reflect concurrent changes.
@@ -251,11 +242,7 @@ class Queue(GroupPart):
         message = v1.ListDeadRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
         while True:
             page = await self.connection.read("Tasks/ListDead", message, v1.ListDeadResponse)
-            for item in page.letters:
-                member = MemberId(item.member) if item.member else None
-                yield DeadLetter(
-                    item.task, item.value, item.attempts, item.reason, member, item.sequence, item.halts_sequence
-                )
+            yield map(_dead_letter, page.letters)
             if not page.more:
                 return
             message.after = page.letters[-1].task
@@ -336,7 +323,8 @@ class Queue(GroupPart):
         response = await self.connection.write("Tasks/DeleteSchedule", message, v1.DeleteScheduleResponse, self.request)
         return response.deleted
 
-    async def schedules(self) -> AsyncIterator[Schedule]:
+    @paged
+    async def schedules(self) -> AsyncIterator[Iterable[Schedule]]:
         """Yields the schedules in the order of their names.
 
         The list is read page by page, so it may reflect concurrent changes.
@@ -344,8 +332,7 @@ class Queue(GroupPart):
         message = v1.ListSchedulesRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
         while True:
             page = await self.connection.read("Tasks/ListSchedules", message, v1.ListSchedulesResponse)
-            for schedule in page.schedules:
-                yield schedule_from_wire(schedule)
+            yield map(schedule_from_wire, page.schedules)
             if not page.more:
                 return
             message.after = page.schedules[-1].name
@@ -529,3 +516,25 @@ class TypedSubmitted[R = Any]:
     async def end(self) -> R:
         """Waits like `Submitted.end`, and decodes the reply. The codec reads a missing reply as no bytes."""
         return self._reply_codec.decode(await self._submitted.end() or b"")
+
+
+def _waiting_task(task: v1.WaitingTask) -> WaitingTask:
+    delayed, member = task.status == v1.TASK_STATUS_DELAYED, MemberId(task.member) if task.member else None
+    return WaitingTask(
+        task.task,
+        task.value,
+        delayed,
+        task.priority,
+        task.attempts,
+        member,
+        task.submitted_ms / 1_000,
+        task.sequence,
+        task.blocked,
+    )
+
+
+def _dead_letter(letter: v1.DeadLetter) -> DeadLetter:
+    member = MemberId(letter.member) if letter.member else None
+    return DeadLetter(
+        letter.task, letter.value, letter.attempts, letter.reason, member, letter.sequence, letter.halts_sequence
+    )

@@ -6,7 +6,7 @@ import os
 import sys
 import threading
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ContextDecorator, contextmanager, suppress
 from types import TracebackType
 from typing import Any, Concatenate, Never, NoReturn, Self, cast, overload
@@ -119,8 +119,8 @@ def cleanup[A, **P, T](method: Callable[Concatenate[A, P], Awaitable[T]]) -> Cal
 def listing[A, **P, T](
     method: Callable[Concatenate[A, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Wrapper[A], P], Iterator[T]]:
-    """For an async generator that reads pages."""
-    return _derive(method, lambda bound: _iterate(bound()))  # type: ignore[no-any-return]
+    """For a `paged` method. A change of threads costs more than ten items, so there is only one for each page."""
+    return _derive(inspect.unwrap(method), lambda bound: _iterate(bound()))  # type: ignore[no-any-return]
 
 
 def block[A, **P, T, W](
@@ -131,9 +131,12 @@ def block[A, **P, T, W](
     return _derive(method, lambda bound: _Block(name, lambda: _hold(bound, wrap)))  # type: ignore[no-any-return]
 
 
-def _iterate[T](items: AsyncIterator[T]) -> Iterator[T]:
-    while (item := run(lambda: anext(items, None))) is not None:
-        yield item
+def _iterate[T](pages: AsyncIterator[Iterable[T]]) -> Iterator[T]:
+    while (page := run(lambda: anext(pages, None))) is not None:
+        for item in page:
+            if is_cancelled():
+                raise Cancelled
+            yield item
 
 
 class _Block[T](AbstractContextManager[T, None], ContextDecorator):
