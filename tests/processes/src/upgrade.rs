@@ -81,12 +81,8 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bo
 
     let endpoints: Vec<_> = cluster.members().iter().map(|local| (local.name.clone(), local.endpoint())).collect();
     let clients = Clients::start(seed, &endpoints)?;
-    let upgraded = async {
-        clients.wait_for_writes().await?;
-        let upgrade = Upgrade { cluster: &cluster, clients: &clients, http, revisions, started: Instant::now() };
-        upgrade.run(&released).await
-    };
-    let upgraded = upgraded.await;
+    let upgrade = Upgrade { cluster: &cluster, clients: &clients, http, revisions, started: Instant::now() };
+    let upgraded = upgrade.run(&released).await;
     std::fs::write(folder.join("trace"), &clients.history().observations().trace).context("write the trace")?;
     upgraded.with_context(|| format!("the trace and the logs are in {}", folder.display()))
 }
@@ -112,6 +108,7 @@ impl Upgrade<'_> {
     async fn run(self, released: &Path) -> Result<()> {
         let (current, last) = (self.cluster.sidecar(), MEMBERS - 1);
         let writers = self.clients.start_writers()?;
+        self.clients.wait_for_writes().await?;
         // A new cluster starts at the first machine version, and rises to that of the earlier release.
         let at_start = self.count_in_logs(RAISED);
         let raised = || self.count_in_logs(RAISED) - at_start;

@@ -2,6 +2,9 @@
 //!
 //! One writer for each sidecar sends a write after the other. An application stops before its sidecar and starts after it,
 //! so a failure counts only between two acknowledgements over the same connection.
+//!
+//! The writers also fit the load to the machine. The other clients give up after a short timeout and try again, so they would keep
+//! a slow machine's sidecars busy with calls that nobody awaits. They back off in proportion to the writers' latency instead.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -12,6 +15,8 @@ use hyper_util::client::legacy::connect::HttpInfo;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::history::History;
+
 /// The longest time for which writes through a running sidecar may fail.
 const FAILURES_MAX: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -19,6 +24,8 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 /// The writes go to so many maps in turn, and so to every partition.
 const MAPS: u32 = 12;
+/// The clients' backoff, as a multiple of the writers' latency.
+const BACKOFF_LATENCIES: u32 = 4;
 
 /// The running writers of all sidecars.
 pub struct Writers {
@@ -42,11 +49,11 @@ impl Writers {
     ///
     /// # Errors
     /// An HTTP client cannot be built.
-    pub fn start(members: &[(String, String)]) -> Result<Self> {
+    pub fn start(members: &[(String, String)], history: &History) -> Result<Self> {
         let (running, mut tasks) = (watch::Sender::new(()), JoinSet::new());
         for member in members {
             let http = crate::http::builder().timeout(REQUEST_TIMEOUT).build()?;
-            tasks.spawn(write(http, member.clone(), running.subscribe()));
+            tasks.spawn(write(http, member.clone(), history.clone(), running.subscribe()));
         }
         Ok(Self { running, tasks })
     }
@@ -68,6 +75,7 @@ impl Writers {
 async fn write(
     http: reqwest::Client,
     (member, endpoint): (String, String),
+    history: History,
     running: watch::Receiver<()>,
 ) -> WriteStats {
     let mut writer = Writer::default();
@@ -79,7 +87,9 @@ async fn write(
         if writer.failed == 0 {
             started = Instant::now();
         }
+        let sent = Instant::now();
         let acknowledged_on = put(&http, url, value).await;
+        adjust_backoff(&mut history.observations().backoff, sent.elapsed());
         if acknowledged_on.is_some() && acknowledged_on == writer.connection && started.elapsed() > FAILURES_MAX {
             println!("a write through {member} took {} ms", started.elapsed().as_millis());
         }
@@ -87,6 +97,11 @@ async fn write(
         tokio::time::sleep(INTERVAL).await; // plays a client at its own pace
     }
     writer.stats
+}
+
+/// Moves the backoff an eighth of the way to its aim, so that one write that waits for a handover changes little.
+fn adjust_backoff(backoff: &mut Duration, latency: Duration) {
+    *backoff = (*backoff * 7 + latency * BACKOFF_LATENCIES) / 8;
 }
 
 /// Returns the local address of the connection, if the write was acknowledged.
@@ -171,6 +186,15 @@ mod tests {
 
         let restart = judge(&[(Some(1), 0), (None, 1), (Some(2), 2), (Some(2), 0)]).unwrap();
         assert_eq!(restart, WriteStats { acknowledged: 1, ..WriteStats::default() });
+    }
+
+    #[test]
+    fn the_backoff_follows_the_latency_up_and_down() {
+        let mut backoff = Duration::ZERO;
+        for (latency_ms, backoff_ms) in [(500, 2_000), (10, 40)] {
+            (0..100).for_each(|_| adjust_backoff(&mut backoff, Duration::from_millis(latency_ms)));
+            assert!(backoff.as_millis().abs_diff(backoff_ms) <= 1, "{backoff:?}");
+        }
     }
 
     #[test]

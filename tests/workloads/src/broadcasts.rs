@@ -8,7 +8,7 @@ use coterie_proto::v1::tasks_client::TasksClient;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 
-use crate::call::{TIMEOUT, pace, request, text};
+use crate::call::{TIMEOUT, request, text};
 use crate::checkers::broadcasts::reply;
 use crate::context::{Actor, ClientContext};
 
@@ -25,7 +25,7 @@ pub fn start(context: &ClientContext) {
 
 async fn produce(actor: Arc<Actor>, mut tasks: TasksClient<Channel>) {
     while !actor.observations().is_stopping {
-        pace(actor.rng.millis(100, 1_000)).await;
+        actor.rest(100, 1_000).await;
         let value = format!("errand-{}", actor.context.history.next());
         let submission = v1::SubmitRequest {
             group: GROUP.to_owned(),

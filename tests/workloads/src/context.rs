@@ -8,6 +8,7 @@ use coterie_env::Clock;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+use crate::call::pace;
 use crate::history::{History, Observations};
 use crate::progress::Activity;
 use crate::rng::SeededRng;
@@ -54,6 +55,12 @@ impl Actor {
     /// Returns the monotonic time of the client's machine.
     pub(crate) fn now_ms(&self) -> u64 {
         self.context.clock.monotonic_ms()
+    }
+
+    /// Pauses between two actions: for a random time in this range, and for the common backoff.
+    pub(crate) async fn rest(&self, min_ms: u64, max_ms: u64) {
+        let backoff = self.observations().backoff;
+        pace(self.rng.millis(min_ms, max_ms) + backoff).await;
     }
 
     /// Adds a line to the trace.

@@ -78,7 +78,7 @@ struct Client {
 impl Client {
     async fn run(mut self) {
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(5, 300)).await;
+            self.actor.rest(5, 300).await;
             let group = self.actor.rng.choose(&GROUPS);
             let stay = self.actor.rng.millis(200, 6_000);
             if self.actor.rng.below(16) == 0 {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use crate::checkers::broadcasts::BroadcastTask;
 use crate::checkers::exactly_once::Repeated;
@@ -78,6 +79,8 @@ pub struct Observations {
     pub last_event_ids: BTreeMap<String, String>,
     /// The keys whose final read has not completed.
     pub unread_keys: BTreeSet<String>,
+    /// What the clients add to the pause between their actions. It is zero unless writers measure the cluster's latency.
+    pub backoff: Duration,
     /// Whether the clients must stop.
     pub is_stopping: bool,
     /// The last sequence number.

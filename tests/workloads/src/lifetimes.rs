@@ -35,7 +35,7 @@ impl Client {
     async fn write(mut self) {
         let mut ephemeral = 0;
         loop {
-            pace(self.actor.rng.millis(20, 400)).await;
+            self.actor.rest(20, 400).await;
             let Some(_submitting) = Submitting::begin(&self.actor) else { return };
             let key = format!("entry-{}", self.actor.context.history.next());
             if ephemeral < EPHEMERAL_MAX && self.actor.rng.below(8) == 0 {
@@ -87,7 +87,7 @@ impl Client {
 
     async fn list(mut self) {
         loop {
-            pace(self.actor.rng.millis(20, 200)).await;
+            self.actor.rest(20, 200).await;
             if self.actor.observations().lifetimes.have_ended() {
                 continue;
             }

@@ -61,7 +61,7 @@ struct Client {
 impl Client {
     async fn run(mut self, choose: fn(&SeededRng) -> (String, Option<Share>)) {
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(5, 300)).await;
+            self.actor.rest(5, 300).await;
             let (lock, share) = choose(&self.actor.rng);
             let ttl_ms = 1_000 + self.actor.rng.below(1_500);
             if let Some(hold) = self.acquire(lock, share, ttl_ms).await {
@@ -74,7 +74,7 @@ impl Client {
     async fn keep(mut self, lock: &str) {
         let mut last = None;
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(100, 400)).await;
+            self.actor.rest(100, 400).await;
             match last {
                 Some(hold) if self.renew(hold).await => {}
                 _ => last = self.acquire(lock.to_owned(), None, KEPT_TTL_MS).await.or(last),

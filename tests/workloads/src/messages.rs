@@ -45,7 +45,7 @@ struct Receiver {
 impl Receiver {
     async fn run(mut self) {
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(5, 300)).await;
+            self.actor.rest(5, 300).await;
             let message = v1::JoinRequest { group: GROUP.to_owned(), ..v1::JoinRequest::default() };
             let call = self.groups.join_stream(request(message, TIMEOUT));
             let Some(mut stream) = self.actor.call(&format!("join {GROUP}"), TIMEOUT, call).await else { continue };
@@ -116,7 +116,7 @@ struct Sender {
 impl Sender {
     async fn run(mut self) {
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(10, 200)).await;
+            self.actor.rest(10, 200).await;
             let members = self.actor.observations().messages.members.clone();
             let recent = &members[members.len().saturating_sub(RECENT)..];
             let to = match self.actor.rng.below(4) {

@@ -87,12 +87,12 @@ impl Clients {
         Ok(())
     }
 
-    /// Starts to measure for how long writes through each member fail.
+    /// Starts to measure for how long writes through each member fail. From then on, the clients back off while writes are slow.
     ///
     /// # Errors
     /// See [`Writers::start`].
     pub fn start_writers(&self) -> Result<Writers> {
-        Writers::start(&self.members)
+        Writers::start(&self.members, &self.history)
     }
 
     /// Returns the history. The test driver may add lines to its trace.

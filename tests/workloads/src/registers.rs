@@ -93,7 +93,7 @@ impl Client {
     /// of a second.
     async fn read_often(mut self) {
         loop {
-            pace(self.actor.rng.millis(20, 80)).await;
+            self.actor.rest(20, 80).await;
             if self.actor.observations().is_stopping {
                 return;
             }
@@ -117,6 +117,7 @@ impl Client {
 
     async fn run(mut self) {
         loop {
+            // These clients do not back off, because their writes show a test that the cluster works.
             pace(self.actor.rng.millis(1, 60)).await;
             if self.actor.observations().is_stopping {
                 return;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use crate::call::{TIMEOUT, pace, request};
+use crate::call::{TIMEOUT, request};
 use crate::checkers::removals::{self, ClaimKind, RemovableClaim};
 use crate::context::{Actor, ClientContext, Submitting};
 use crate::progress::Activity;
@@ -74,7 +74,7 @@ struct Client {
 impl Client {
     async fn own(mut self) {
         loop {
-            pace(self.actor.rng.millis(5, 300)).await;
+            self.actor.rest(5, 300).await;
             let Some(_submitting) = Submitting::begin(&self.actor) else { return };
 
             let (sidecar, kind) = (self.actor.context.member.clone(), self.actor.rng.choose(&KINDS));
@@ -129,7 +129,7 @@ impl Client {
         self.actor.observations().removable.insert(number, claim.clone());
 
         while claim.removed_ms.is_some() || self.actor.now_ms() < until_ms {
-            pace(self.actor.rng.millis(50, 300)).await;
+            self.actor.rest(50, 300).await;
             let requested_ms = self.actor.now_ms();
             let renewal = timeout(TIMEOUT, self.renew(&claim)).await.unwrap_or(Renewal::Undecided);
             self.actor.note(&format!("{} of {}: {renewal:?}", claim.id, claim.name));
@@ -180,7 +180,7 @@ impl Client {
 
     async fn remove_others(mut self) {
         loop {
-            pace(self.actor.rng.millis(20, 400)).await;
+            self.actor.rest(20, 400).await;
             let Some((number, claim)) = self.take_due() else { continue };
             let is_removed = self.remove(&claim).await;
 

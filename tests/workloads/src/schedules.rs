@@ -9,7 +9,7 @@ use coterie_proto::v1::tasks_client::TasksClient;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 
-use crate::call::{TIMEOUT, pace, request};
+use crate::call::{TIMEOUT, request};
 use crate::checkers::schedules::{GRACE_MS, SCHEDULES};
 use crate::context::{Actor, ClientContext, Submitting};
 use crate::tasks::{ATTEMPTS, GROUP};
@@ -31,7 +31,7 @@ struct Client {
 impl Client {
     async fn set_and_delete(mut self) {
         loop {
-            pace(self.actor.rng.millis(100, 1_500)).await;
+            self.actor.rest(100, 1_500).await;
             if let Some(_submitting) = Submitting::begin(&self.actor) {
                 self.set().await;
             } else if self.actor.observations().submitting == 0 && self.delete().await.is_some() {
@@ -75,7 +75,7 @@ impl Client {
 
     async fn consume(mut self) {
         loop {
-            pace(self.actor.rng.millis(5, 200)).await;
+            self.actor.rest(5, 200).await;
             if self.actor.observations().schedules.is_drained() {
                 continue;
             }

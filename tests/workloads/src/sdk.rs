@@ -29,7 +29,7 @@ struct Sdk {
 impl Sdk {
     async fn run(self) {
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(5, 300)).await;
+            self.actor.rest(5, 300).await;
             let (group, stay) = (self.actor.rng.choose(&GROUPS), self.actor.rng.millis(200, 6_000));
             let options = match self.actor.rng.below(3) {
                 0 => JoinOptions::default().lease(self.actor.rng.millis(1_000, 5_000)),

@@ -41,7 +41,7 @@ struct Client {
 impl Client {
     async fn produce(mut self) {
         loop {
-            pace(self.actor.rng.millis(20, 600)).await;
+            self.actor.rest(20, 600).await;
             let Some(_submitting) = Submitting::begin(&self.actor) else { return };
             if self.actor.observations().sequences.open() < OPEN_MAX {
                 self.submit(self.actor.rng.choose(&SEQUENCES)).await;
@@ -86,7 +86,7 @@ impl Client {
 
     async fn consume(mut self) {
         loop {
-            pace(self.actor.rng.millis(5, 200)).await;
+            self.actor.rest(5, 200).await;
             if self.actor.observations().are_sequences_drained() {
                 continue;
             }

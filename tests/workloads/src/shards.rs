@@ -8,7 +8,7 @@ use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_proto::v1::shards_event::Kind;
 use tonic::transport::Channel;
 
-use crate::call::{TIMEOUT, pace, request};
+use crate::call::{TIMEOUT, request};
 use crate::checkers::shards::ShardGrant;
 use crate::context::{Actor, ClientContext};
 
@@ -28,7 +28,7 @@ pub fn start(context: &ClientContext) {
 /// Follows the owners. It reopens its watch only when that ends, so a watch that silently stalls is noticed.
 async fn watch(actor: Arc<Actor>, mut groups: GroupsClient<Channel>) {
     loop {
-        pace(actor.rng.millis(50, 500)).await;
+        actor.rest(50, 500).await;
         let message = v1::WatchShardsRequest { group: GROUP.to_owned(), ..Default::default() };
         let call = groups.watch_shards(request(message, TIMEOUT));
         let Some(mut events) = actor.call("watch shards", TIMEOUT, call).await else { continue };

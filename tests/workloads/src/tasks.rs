@@ -47,7 +47,7 @@ impl Client {
 
     async fn produce(mut self) {
         loop {
-            pace(self.actor.rng.millis(20, 400)).await;
+            self.actor.rest(20, 400).await;
             let Some(_submitting) = Submitting::begin(&self.actor) else { return };
             let value = format!("job-{}", self.actor.context.history.next());
             let uuid = || self.actor.rng.uuid_v7(self.actor.context.clock.wall_ms());
@@ -85,7 +85,7 @@ impl Client {
 
     async fn consume(mut self) {
         while !self.is_over() {
-            pace(self.actor.rng.millis(5, 200)).await;
+            self.actor.rest(5, 200).await;
             let end = Instant::now() + self.actor.rng.millis(100, 5_000);
             let credit = u32::try_from(1 + self.actor.rng.below(4)).expect("a small number");
             let (group, queue) = (GROUP.to_owned(), QUEUE.to_owned());
@@ -153,7 +153,7 @@ impl Client {
     /// Reads the results of tasks of any producer.
     async fn read_results(mut self) {
         while !self.is_over() {
-            pace(self.actor.rng.millis(20, 200)).await;
+            self.actor.rest(20, 200).await;
             let open = self.actor.observations().tasks.open();
             if open.is_empty() {
                 continue;

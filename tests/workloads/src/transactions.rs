@@ -9,7 +9,7 @@ use coterie_proto::v1::maps_client::MapsClient;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::call::{TIMEOUT, pace, request, text, with_request_id};
+use crate::call::{TIMEOUT, request, text, with_request_id};
 use crate::checkers::transactions::{Addition, Call, Change, KEYS, Numbers, Outcome, TransactionRecord};
 use crate::context::{Actor, ClientContext};
 use crate::retries::{self, AttemptResult, RequestIds};
@@ -79,7 +79,7 @@ impl Client {
         // The last write, by its index in the history.
         let mut last = None;
         while !self.actor.observations().is_stopping {
-            pace(self.actor.rng.millis(10, 200)).await;
+            self.actor.rest(10, 200).await;
             let object = format!("{name}-{}", self.actor.now_ms() / OBJECT_CHANGE_MS);
             match (self.actor.rng.below(8), last) {
                 (0, Some((number, ids))) => drop(self.send(number, ids).await),

@@ -12,7 +12,7 @@ use coterie_proto::v1::map_event::Kind;
 use coterie_proto::v1::maps_client::MapsClient;
 use tokio::time::{Instant, timeout_at};
 
-use crate::call::{TIMEOUT, pace, request, text};
+use crate::call::{TIMEOUT, request, text};
 use crate::checkers::linearizability::{Call, Operation, OperationOutcome};
 use crate::checkers::watches::{WatchRecord, parse_event_id};
 use crate::context::{Actor, ClientContext};
@@ -79,7 +79,7 @@ struct Watcher {
 impl Watcher {
     async fn run(mut self) {
         loop {
-            pace(self.actor.rng.millis(5, 200)).await;
+            self.actor.rest(5, 200).await;
             let end = Instant::now() + self.actor.rng.millis(100, 5_000);
             if GROUPS.contains(&self.primitive) {
                 self.watch_group(end).await;
