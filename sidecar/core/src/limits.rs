@@ -292,6 +292,16 @@ pub const EVENT_AGE_MS: u64 = 300_000;
 pub const AGED_EVENTS_KEPT: usize = 256;
 /// The size of the events that a partition keeps. Map values may be large. Exceeded: an older watch gets `resync`.
 pub const EVENTS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The entries under a prefix that are checked for changes when its watch is older than those events. If none has changed, it
+/// resumes. Exceeded: it gets `resync`.
+pub const RESUME_CHECKED_ENTRIES_MAX: usize = 10_000;
+/// The maps of a partition whose removed keys that check knows. Exceeded: such a watch of another map may get `resync`.
+pub const REMOVAL_MAPS_KEPT: usize = 64;
+/// The removed keys of one map that the check tells apart. Exceeded: they are shortened, so a removal near a prefix causes
+/// `resync`.
+pub const REMOVAL_PREFIXES_KEPT: usize = 64;
+/// The start of a removed key that the check compares. Exceeded: a removal near a longer prefix causes `resync`.
+pub const REMOVAL_PREFIX_BYTES_MAX: usize = 64;
 /// The size of the events that may wait for one watcher, such as those that occur while it reads its view. Each counts about
 /// 200 bytes besides its keys and values. Exceeded: it gets `resync`.
 pub const WATCHER_QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;

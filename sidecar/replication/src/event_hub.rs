@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::command::{Event, PrimitiveView, WatchScope};
-use coterie_core::limits::{AGED_EVENTS_KEPT, EVENTS_BYTES_MAX, EVENTS_KEPT};
+use coterie_core::limits::{AGED_EVENTS_KEPT, EVENTS_BYTES_MAX, EVENTS_KEPT, RESUME_CHECKED_ENTRIES_MAX};
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, PartitionId, Primitive, Revision};
 use coterie_env::Budget;
@@ -34,8 +34,6 @@ mod removals;
 mod ring_index;
 mod shard_audience;
 
-/// The most entries that a resuming watch has checked for changes. The state is locked meanwhile.
-const CHECKED_ENTRIES_MAX: usize = 10_000;
 /// The most events that a resuming watch scans without a [`RingIndex`].
 const SCANNED_EVENTS_MAX: usize = 64;
 /// The most events that the index may lack. Each resuming watch scans them.
@@ -352,9 +350,10 @@ impl EventHub {
 
         let WatchScope::Prefix(prefix) = scope else { return false };
         let Some(PrimitiveView::Map(view)) = machine.view(of) else { return false };
+        // The state is locked meanwhile.
         let mut entries = view.entries.range(prefix, "");
         !self.removals.may_include(of, prefix, after)
-            && entries.by_ref().take(CHECKED_ENTRIES_MAX).all(|(_, entry)| entry.revision <= after.revision)
+            && entries.by_ref().take(RESUME_CHECKED_ENTRIES_MAX).all(|(_, entry)| entry.revision <= after.revision)
             && entries.next().is_none()
     }
 

@@ -6,14 +6,10 @@
 use std::collections::BTreeMap;
 
 use coterie_core::command::{Event, EventKind, MapEvent};
+use coterie_core::limits::{REMOVAL_MAPS_KEPT, REMOVAL_PREFIX_BYTES_MAX, REMOVAL_PREFIXES_KEPT};
 use coterie_core::{EventId, Primitive};
 
-/// With the two bounds below, a summary stays under half a megabyte.
-const MAPS_MAX: usize = 64;
-const PREFIXES_PER_MAP_MAX: usize = 64;
-const PREFIX_BYTES_MAX: usize = 64;
-
-/// The removals from the maps of one partition.
+/// The removals from the maps of one partition. They take less than half a megabyte.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     /// Any key may have been removed up to this event.
@@ -55,7 +51,7 @@ impl Removals {
 
     /// Returns a map's removals. Forgets those of the quietest map to make room.
     fn map_mut(&mut self, map: &Primitive) -> &mut MapRemovals {
-        if self.maps.len() >= MAPS_MAX
+        if self.maps.len() >= REMOVAL_MAPS_KEPT
             && !self.maps.contains_key(map)
             && let Some((newest, quietest)) = self.maps.iter().map(|(name, map)| (map.newest, name)).min()
         {
@@ -68,13 +64,13 @@ impl Removals {
 
 impl MapRemovals {
     fn after(floor: EventId) -> Self {
-        Self { floor, newest: floor, prefix_bytes: PREFIX_BYTES_MAX, prefixes: BTreeMap::new() }
+        Self { floor, newest: floor, prefix_bytes: REMOVAL_PREFIX_BYTES_MAX, prefixes: BTreeMap::new() }
     }
 
     fn record(&mut self, key: &[u8], id: EventId) {
         self.newest = id;
         self.insert(key, id);
-        while self.prefixes.len() > PREFIXES_PER_MAP_MAX {
+        while self.prefixes.len() > REMOVAL_PREFIXES_KEPT {
             self.prefix_bytes -= 1;
             std::mem::take(&mut self.prefixes).iter().for_each(|(prefix, id)| self.insert(prefix, *id));
         }
@@ -128,7 +124,7 @@ mod tests {
         for revision in 1_002..1_100 {
             record(removals, revision, &revision.to_string(), MapEvent::Deleted { key: "k".into() });
         }
-        assert_eq!(removals.maps.len(), MAPS_MAX);
+        assert_eq!(removals.maps.len(), REMOVAL_MAPS_KEPT);
         assert!(removals.may_include(&map("m"), "quiet/", at(1_000)));
     }
 }
