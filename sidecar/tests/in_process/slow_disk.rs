@@ -1,4 +1,4 @@
-//! Three members and a client sidecar, while disks are slow or hang.
+//! Sidecars whose disks are slow or hang.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,9 +10,11 @@ use coterie_env::disk::{Disk, File, Lock};
 use coterie_env::{Env, mem::MemDisk};
 use coterie_proto::v1;
 use coterie_proto::v1::maps_client::MapsClient;
+use coterie_sidecar::applications::sessions::tracker::KeepAliveResult;
 use coterie_sidecar::node::Node;
 
 use crate::broken_link::until;
+use crate::common::crowd::Crowd;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -117,6 +119,34 @@ async fn no_sidecar_reports_health_while_all_disks_hang() {
 
         flush_ms.iter().for_each(|ms| ms.store(0, Ordering::Relaxed));
         until(|| nodes.iter().all(is_healthy)).await;
+    };
+    tokio::time::timeout(TIMEOUT, Box::pin(scenario)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_is_reported_lost_only_once_its_expiry_is_applied() {
+    const TTL_MS: u64 = 2_000;
+    let scenario = async {
+        let flush_ms = Arc::<AtomicU64>::default();
+        let env = Env { disk: Arc::new(SlowFlushes(MemDisk::new(), flush_ms.clone())), ..coterie_env::real() };
+        let (node, _) = crate::common::begin(env, "/data".into()).await;
+        until(|| node.ready().is_ok()).await;
+        let crowd = Crowd::open(&[node], 1, TTL_MS).await;
+        let tracker = crowd.node.host().session_trackers.get(&crowd.id).unwrap();
+        let keep_alive = || tracker.keep_alive_by_lease(&crowd.partition, &crowd.holders[0]);
+
+        flush_ms.store(u64::MAX, Ordering::Relaxed);
+        let unconfirmed = loop {
+            tokio::time::sleep(Duration::from_millis(TTL_MS * 3 / 2)).await; // plays a sidecar that is late
+            match keep_alive() {
+                Some(KeepAliveResult::Alive(_)) => {}
+                other => break other,
+            }
+        };
+        flush_ms.store(0, Ordering::Relaxed);
+
+        assert_eq!(unconfirmed, Some(KeepAliveResult::NotLeader(None)));
+        until(|| keep_alive() == Some(KeepAliveResult::Lost)).await;
     };
     tokio::time::timeout(TIMEOUT, Box::pin(scenario)).await.unwrap();
 }

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coterie_core::command::{Command, Envelope};
 use coterie_core::limits::{DEADLINE_MS_MAX, RESULT_AGE_MS_MAX};
@@ -9,6 +10,7 @@ use coterie_core::{ErrorCode, MapName, PartitionId, Rejection, RequestId, Sessio
 use coterie_env::{Clock as _, Env};
 use coterie_proto::v1;
 use coterie_proto::v1::maps_client::MapsClient;
+use coterie_proto::v1::tasks_client::TasksClient;
 use coterie_sidecar::base::versions::Versions;
 use coterie_sidecar::{Deadline, Node};
 use uuid::Uuid;
@@ -72,6 +74,25 @@ async fn write_to_management(node: &Node) -> Result<(), Rejection> {
     router.write(router.mint(), &PartitionId::system(), IDLE, deadline).await.map(drop)
 }
 
+/// Sets a schedule that is due each second, and returns the due time of one of its first tasks.
+async fn first_due_ms(port: u16, queue: &str) -> u64 {
+    let mut tasks = TasksClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap();
+    let (group, queue, schedule) = ("g".to_owned(), queue.to_owned(), "s".to_owned());
+    let list = v1::ListSchedulesRequest { group: group.clone(), queue: queue.clone(), ..Default::default() };
+    let set = v1::SetScheduleRequest { group, queue, schedule, interval_ms: 1_000, ..Default::default() };
+    tasks.set_schedule(set).await.unwrap();
+
+    let submitted = async {
+        loop {
+            match tasks.list_schedules(list.clone()).await.unwrap().into_inner().schedules[0].last_due_ms {
+                0 => tokio::time::sleep(Duration::from_millis(20)).await, // waits for a condition
+                due_ms => return due_ms,
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), submitted).await.expect("the schedule submits a task")
+}
+
 #[tokio::test]
 async fn a_member_with_a_wrong_clock_is_named_and_neither_stops_nor_dates_a_write() {
     let (folder, clocks) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| SkippingClock::new()));
@@ -99,6 +120,8 @@ async fn a_member_with_a_wrong_clock_is_named_and_neither_stops_nor_dates_a_writ
             let joined = groups_at(port).await.join(join).await.unwrap().into_inner().member.unwrap();
             assert!((before_ms - 2_000..=now_ms() + 2_000).contains(&joined.joined_ms), "{joined:?}");
         }
+        let (before_ms, due_ms) = (now_ms(), first_due_ms(client_port, member).await);
+        assert!((before_ms - 2_000..=now_ms() + 2_000).contains(&due_ms), "due at {due_ms}, set at {before_ms}");
 
         clock.set_wall_ahead(0);
         until(|| nodes.iter().all(|(node, _)| node.status().wrong_clocks.is_empty())).await;
