@@ -100,6 +100,7 @@ fn heartbeats_do_not_extend_the_hold_of_a_task_whose_ack_was_cancelled() {
                 other => Err(format!("{other:?}")),
             }
         };
-        assert_eq!(eventually("the hold has ended", end_of_hold).await.dead, 1);
+        let counts = eventually("the hold has ended", end_of_hold).await;
+        assert_eq!(counts.dead, 1, "{counts:?}");
     });
 }

@@ -19,8 +19,16 @@ pub(super) type Attempt = (TaskId, u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Unreported,
+    /// Unreported, and its consumer may have given up. Its report counts the attempt, and no heartbeat extends it.
+    Abandoned,
     Held,
     Lost,
+}
+
+impl Standing {
+    fn is_unreported(self) -> bool {
+        matches!(self, Self::Unreported | Self::Abandoned)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,20 +71,28 @@ impl StartedAttempts {
         self.attempts.remove(&attempt);
     }
 
+    /// Stops extending an attempt. Its start is still reported.
+    pub(super) fn abandon(&mut self, attempt: Attempt) {
+        match self.attempts.get_mut(&attempt) {
+            Some(started) if started.standing.is_unreported() => started.standing = Standing::Abandoned,
+            _ => self.settle(attempt),
+        }
+    }
+
     /// Returns the report that the partition lacks, if any. The first one may be empty.
     pub(super) fn unreported(&self) -> Option<BTreeSet<Attempt>> {
-        let unreported: BTreeSet<_> = self.with(Standing::Unreported).map(|(attempt, _)| attempt).collect();
+        let unreported: BTreeSet<_> = self.with(Standing::is_unreported).map(|(attempt, _)| attempt).collect();
         (!unreported.is_empty() || (self.has_started && !self.has_reported)).then_some(unreported)
     }
 
     pub(super) fn is_start_report_due(&self, now_ms: u64) -> bool {
         !self.has_reported
-            || self.with(Standing::Unreported).any(|(_, it)| now_ms >= it.since_ms + START_REPORT_DELAY_MS)
+            || self.with(Standing::is_unreported).any(|(_, it)| now_ms >= it.since_ms + START_REPORT_DELAY_MS)
     }
 
     /// Returns the report of a heartbeat, if one is due.
     pub(super) fn due_at_heartbeat(&self, now_ms: u64) -> Option<BTreeSet<Attempt>> {
-        let running = || self.with(Standing::Unreported).chain(self.with(Standing::Held));
+        let running = || self.with(|standing| matches!(standing, Standing::Unreported | Standing::Held));
         let is_due = running().any(|(_, it)| {
             let period_ms =
                 if it.hold_ms == 0 { HEARTBEAT_WRITE_MS_MAX } else { HEARTBEAT_WRITE_MS_MAX.min(it.hold_ms / 4) };
@@ -89,9 +105,14 @@ impl StartedAttempts {
     pub(super) fn record_reply(&mut self, reported: &BTreeSet<Attempt>, lost: &[Attempt], sent_ms: u64) {
         self.has_reported = true;
         for attempt in reported {
-            if let Some(started) = self.attempts.get_mut(attempt).filter(|it| it.standing != Standing::Lost) {
-                started.standing = if lost.contains(attempt) { Standing::Lost } else { Standing::Held };
-                started.since_ms = started.since_ms.max(sent_ms);
+            let Some(started) = self.attempts.get_mut(attempt) else { continue };
+            match started.standing {
+                Standing::Unreported | Standing::Held => {
+                    started.standing = if lost.contains(attempt) { Standing::Lost } else { Standing::Held };
+                    started.since_ms = started.since_ms.max(sent_ms);
+                }
+                Standing::Abandoned => self.settle(*attempt),
+                Standing::Lost => {}
             }
         }
     }
@@ -101,11 +122,11 @@ impl StartedAttempts {
     }
 
     pub(super) fn lost(&self) -> impl Iterator<Item = Attempt> {
-        self.with(Standing::Lost).map(|(attempt, _)| attempt)
+        self.with(|standing| standing == Standing::Lost).map(|(attempt, _)| attempt)
     }
 
-    fn with(&self, standing: Standing) -> impl Iterator<Item = (Attempt, &StartedAttempt)> {
-        self.attempts.iter().filter(move |(_, it)| it.standing == standing).map(|(attempt, it)| (*attempt, it))
+    fn with(&self, matches: fn(Standing) -> bool) -> impl Iterator<Item = (Attempt, &StartedAttempt)> {
+        self.attempts.iter().filter(move |(_, it)| matches(it.standing)).map(|(attempt, it)| (*attempt, it))
     }
 }
 
@@ -158,6 +179,20 @@ mod tests {
 
         started.settle(FIRST);
         assert_eq!(started.lost().count(), 0);
+    }
+
+    #[test]
+    fn an_abandoned_attempt_is_reported_once_and_never_extended() {
+        let mut started = StartedAttempts::default();
+        started.start(FIRST, HOLD_MS, 0);
+        started.record_reply(&[FIRST].into(), &[], 0);
+        started.start(SECOND, HOLD_MS, 0);
+        started.abandon(FIRST);
+        started.abandon(SECOND);
+        assert_eq!((started.unreported(), started.due_at_heartbeat(HOLD_MS)), (Some([SECOND].into()), None));
+
+        started.record_reply(&[SECOND].into(), &[], 0);
+        assert_eq!((started.unreported(), started.due_at_heartbeat(HOLD_MS)), (None, None));
     }
 
     #[test]

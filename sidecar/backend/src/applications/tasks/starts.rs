@@ -35,7 +35,10 @@ impl Tasks {
     pub async fn start(&self, address: &QueueAddress, attempt: Attempt, deadline: Deadline) -> Result<(), Rejection> {
         let Some(late_consumer) = self.record_start(address, attempt)? else { return Ok(()) };
 
-        let undo = scopeguard::guard((), |()| self.forget_start(address, attempt));
+        // A consumer whose start has failed or was cancelled skips the work.
+        let undo = scopeguard::guard((), |()| {
+            self.with_started(address, late_consumer, |started| started.settle(attempt));
+        });
         let lost = self.report_working(address, late_consumer, [attempt].into(), deadline).await?;
         ScopeGuard::into_inner(undo);
 
@@ -50,10 +53,10 @@ impl Tasks {
         Err(Rejection::new(ErrorCode::TaskUnknown, message))
     }
 
-    /// Stops extending an attempt whose start or settlement has failed or was cancelled. Its consumer may have given up.
-    pub fn forget_start(&self, address: &QueueAddress, attempt: Attempt) {
+    /// Stops extending an attempt whose settlement has failed or was cancelled. Its consumer may have given up.
+    pub fn abandon(&self, address: &QueueAddress, attempt: Attempt) {
         if let Some(feed) = self.feeds().get_mut(address) {
-            feed.consumers.values_mut().for_each(|consumer| consumer.started.settle(attempt));
+            feed.consumers.values_mut().for_each(|consumer| consumer.started.abandon(attempt));
         }
     }
 

@@ -97,7 +97,7 @@ impl Drop for PendingSettlement {
         if self.is_settled {
             self.tasks.mark_settled(&self.address, self.task, self.attempt);
         } else {
-            self.tasks.forget_start(&self.address, (self.task, self.attempt));
+            self.tasks.abandon(&self.address, (self.task, self.attempt));
         }
     }
 }
