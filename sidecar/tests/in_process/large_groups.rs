@@ -1,9 +1,9 @@
 //! Groups of many pages, through a client sidecar with little memory.
 
-use coterie_core::limits::PAGE_BYTES_MAX;
-use coterie_proto::v1;
+use coterie_core::limits::{PAGE_BYTES_MAX, WATCHER_QUEUE_BYTES_MAX};
 use coterie_proto::v1::group_event::Kind;
 use coterie_proto::v1::groups_client::GroupsClient;
+use coterie_proto::v1::{self, shards_event};
 use coterie_sidecar::Node;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
@@ -21,7 +21,8 @@ const THREE_PAGES: usize = 150;
 struct Crew {
     groups: GroupsClient<Channel>,
     ids: Vec<u64>,
-    _nodes: (Sidecar, Node),
+    member: Sidecar,
+    _client: Node,
 }
 
 fn join_request(brief: bool) -> v1::JoinRequest {
@@ -45,7 +46,7 @@ impl Crew {
         for _ in 0..count {
             ids.push(groups.join(patient(join_request(true))).await.unwrap().into_inner().member.unwrap().id);
         }
-        Self { groups, ids, _nodes: (member, client) }
+        Self { groups, ids, member, _client: client }
     }
 
     async fn get(&mut self, page: &str) -> Result<v1::Group, Status> {
@@ -214,4 +215,32 @@ async fn a_barrier_counts_the_members_of_a_group_beyond_one_answer_also_after_a_
     let (opened, joined) =
         tokio::join!(waiter.wait_for_members(patient(wait(60_000))), crew.groups.join(patient(join_request(true))));
     assert!(opened.is_ok() && joined.is_ok(), "{opened:?}");
+}
+
+#[tokio::test]
+async fn a_resync_of_shards_with_large_owners_is_whole_where_it_fits_and_else_ends_the_watch_for_a_refusal() {
+    let owners = WATCHER_QUEUE_BYTES_MAX / METADATA_BYTES + 1;
+    let mut crew = Crew::of(1 + owners).await;
+    let (shards, rebalance_delay_ms) = (u32::try_from(owners).unwrap(), Some(3_600_000));
+    for &member in crew.ids.iter().rev() {
+        let take =
+            v1::TakeShardsRequest { group: "crew".into(), member, shards, rebalance_delay_ms, ..Default::default() };
+        crew.groups.take_shards(patient(take)).await.unwrap();
+    }
+
+    let watch = || patient(v1::WatchShardsRequest { group: "crew".into(), ..Default::default() });
+    let mut at_member = GroupsClient::new(channel(crew.member.port).await).max_decoding_message_size(usize::MAX);
+    let mut fitting = at_member.watch_shards(watch()).await.unwrap().into_inner();
+    let mut refused = crew.groups.watch_shards(watch()).await.unwrap().into_inner();
+    let next = async |events: &mut Streaming<v1::ShardsEvent>| match events.message().await.unwrap()?.kind {
+        Some(shards_event::Kind::Shards(shards)) => Some((shards.whole, shards.members.len())),
+        other => panic!("{other:?} lists no shards"),
+    };
+    assert_eq!([next(&mut fitting).await, next(&mut refused).await], [Some((true, 1)); 2]);
+
+    // The event that names all new owners overflows each watcher's queue.
+    crew.remove_last().await;
+    assert_eq!([next(&mut fitting).await, next(&mut refused).await], [Some((true, owners)), None]);
+    let refusal = crew.groups.watch_shards(watch()).await.unwrap_err();
+    assert!(refusal.message().contains("an eighth of its memory limit"), "{refusal}");
 }

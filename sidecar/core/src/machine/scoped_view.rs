@@ -3,9 +3,11 @@
 use super::Machine;
 use crate::command::{GroupPart, PrimitiveView, ShardSelection, WatchScope};
 use crate::ids::{GroupName, Primitive, PrimitiveKind};
+use crate::limits::PAGE_BYTES_MAX;
 
 impl Machine {
     /// Like [`Machine::view`], for a watch of `scope`. A map's view has all its entries, which it shares with the map.
+    /// There is no view of all shards above one page: their watcher reads them, within the limits of an answer.
     pub fn scoped_view(&self, primitive: &Primitive, scope: &WatchScope) -> Option<PrimitiveView> {
         let name = &*primitive.name;
         let shards = |selection| {
@@ -19,7 +21,7 @@ impl Machine {
             }
             WatchScope::Whole | WatchScope::WholeFromLeader | WatchScope::Prefix(_) => self.view(primitive),
             WatchScope::Token(token) => Some(PrimitiveView::Lock(self.lock_view_of(&name.into(), *token))),
-            WatchScope::Shards => shards(ShardSelection::All),
+            WatchScope::Shards => shards(ShardSelection::All).filter(|view| view.memory_bytes() <= PAGE_BYTES_MAX),
             WatchScope::ShardsOf(member) => shards(ShardSelection::Member(*member)),
             WatchScope::Election => {
                 let Some(group) = self.groups.get(&GroupName::from(name)) else { return self.view(primitive) };

@@ -18,6 +18,7 @@ use crate::applications::presence::{OwnedShard, OwnedShards};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
 use crate::base::retry::{Backoff, is_transient};
+use crate::base::session_state::SessionState;
 use crate::routing::location::GroupAddress;
 use crate::routing::router::Router;
 use crate::routing::watch::{Watch, WatchUpdate};
@@ -28,6 +29,12 @@ pub(super) struct ShardFeed {
     address: GroupAddress,
     watch: Watch,
     reader: ReaderPosition,
+    /// Whether the watched replica has not heard from its leader for too long.
+    is_suspended: bool,
+    /// Whether the watched replica has sent no view, so that the feed must read one.
+    owes_view: bool,
+    /// Whether the watcher was told that it is suspended because that read fails.
+    is_view_late: bool,
 }
 
 impl ShardFeed {
@@ -41,7 +48,8 @@ impl ShardFeed {
         let mut reader = ReaderPosition::default();
         let first = reader.whole(first);
 
-        let changes = stream::unfold(Some(Self { backend, address, watch, reader }), |feed| async move {
+        let feed = Self { backend, address, watch, reader, is_suspended: false, owes_view: false, is_view_late: false };
+        let changes = stream::unfold(Some(feed), |feed| async move {
             let mut feed = feed?;
             let kind = feed.next().await?;
             let continues = !matches!(kind, Kind::Deleted(_));
@@ -50,20 +58,16 @@ impl ShardFeed {
         stream::iter(first).chain(changes).boxed()
     }
 
-    /// Returns the next message, or `None` once the watch is refused.
+    /// Returns the next message, or `None` once the watch is refused. A watcher that opens it again learns why.
     async fn next(&mut self) -> Option<Kind> {
         loop {
-            let message = match self.watch.next().await?.shards()? {
-                WatchUpdate::Event(event) => self.reader.event(&event),
-                WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view)) => self.reader.whole(whole(&view)),
-                WatchUpdate::Resync(None) => Box::pin(self.verify_absence()).await.ok()?,
-                WatchUpdate::Connection(state) => {
-                    Some(Kind::Connection(v1::Connection { state: convert::session_state(state) }))
-                }
-                WatchUpdate::NewLineage(_) => {
-                    self.reader.at = None;
-                    None
-                }
+            let message = if self.owes_view {
+                Box::pin(self.read_view()).await.ok()?
+            } else if std::mem::take(&mut self.is_view_late) && !self.is_suspended {
+                Some(connection(SessionState::Live))
+            } else {
+                let update = self.watch.next().await?.shards()?;
+                self.handle(update)
             };
             if message.is_some() {
                 return message;
@@ -71,22 +75,52 @@ impl ShardFeed {
         }
     }
 
-    /// Asks the partition's leader about a group that the watched replica does not know, because that may just lag.
-    async fn verify_absence(&mut self) -> Result<Option<Kind>, Rejection> {
+    fn handle(&mut self, update: WatchUpdate<ShardsView>) -> Option<Kind> {
+        match update {
+            WatchUpdate::Event(event) => self.reader.event(&event),
+            WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view)) => self.reader.whole(whole(&view)),
+            WatchUpdate::Resync(None) => {
+                self.owes_view = true;
+                None
+            }
+            WatchUpdate::Connection(state) => {
+                self.is_suspended = state != SessionState::Live;
+                Some(connection(state))
+            }
+            WatchUpdate::NewLineage(_) => {
+                self.reader.at = None;
+                None
+            }
+        }
+    }
+
+    /// Asks the partition's leader for the view. It may be large, or the watched replica may lag and not know the group.
+    async fn read_view(&mut self) -> Result<Option<Kind>, Rejection> {
         let Backend { env, router, stopping, .. } = &*self.backend;
         let mut backoff = Backoff::default();
         loop {
             let deadline = Deadline::for_request(env);
             match read(router, &self.address, ShardSelection::All, ReadKind::Linearizable, deadline).await {
-                Ok(shards) => return Ok(self.reader.whole(shards)),
+                Ok(shards) => {
+                    self.owes_view = false;
+                    return Ok(self.reader.whole(shards));
+                }
                 Err(rejection) if rejection.code == ErrorCode::GroupUnknown => {
                     return Ok(Some(Kind::Deleted(v1::Deleted {})));
                 }
                 Err(rejection) if !is_transient(rejection.code) || stopping.is_cancelled() => return Err(rejection),
+                Err(_) if !self.is_view_late && !self.is_suspended => {
+                    self.is_view_late = true;
+                    return Ok(Some(connection(SessionState::Suspended)));
+                }
                 Err(_) => backoff.wait(stopping).await,
             }
         }
     }
+}
+
+fn connection(state: SessionState) -> Kind {
+    Kind::Connection(v1::Connection { state: convert::session_state(state) })
 }
 
 /// What a watcher has been sent. Keeps the views and the repeated events of a lagging replica from it.

@@ -16,7 +16,7 @@ use tonic::Status;
 use crate::base::grpc_streams;
 use crate::base::limits::{ASSURED_WATCHES, OPEN_EIGHTHS_OF_WATCHES, SERVED_WATCH_BYTES};
 use crate::base::metering::{Meter, charged};
-use crate::base::rejections::{check_answer_size, no_room_to_open};
+use crate::base::rejections::no_room_to_open;
 use crate::cluster::parts::{LocalSidecar, PeerNetwork};
 use crate::routing::router::Router;
 use crate::routing::watch::PeerWatchFrame;
@@ -80,7 +80,6 @@ pub(super) fn serve(
         fork,
         callers_fork: request.fork_id,
         answers: caller.answers.clone(),
-        all_answers: sidecar.env.budgets.peer_answers.clone(),
         views: caller.views.clone(),
         unsent_chunk: None,
         meter,
@@ -117,8 +116,6 @@ struct ServedWatch {
     fork: Fork,
     callers_fork: u64,
     answers: Budget,
-    /// The budget of which `answers` is a part.
-    all_answers: Budget,
     views: Budget,
     /// Counts the chunk that is on its way, while a view is sent in chunks.
     unsent_chunk: Option<Budget>,
@@ -140,10 +137,6 @@ impl ServedWatch {
             None => {
                 // An event has waited in its backlog.
                 if !matches!(*frame, PeerWatchFrame::Event(_)) {
-                    // A view of shards has no pages. Its watcher counts as suspended until it fits.
-                    if self.scope == WatchScope::Shards {
-                        check_answer_size(frame.memory_bytes(), &self.all_answers).ok()?;
-                    }
                     self.answers.room_for(frame.memory_bytes()).await;
                 }
                 grpc_streams::frame(&frame.encode())
