@@ -281,7 +281,7 @@ mod tests {
         client.write_all(unfinished.as_bytes()).await.unwrap();
         let mut response = String::new();
         client.read_to_string(&mut response).await.unwrap();
-        assert!(response.starts_with("HTTP/1.1 431"), "{response}");
+        assert!(response.starts_with("HTTP/1.1 431 Request Header Fields Too Large"), "{response}");
     }
 
     fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
