@@ -65,6 +65,8 @@ FRAMEWORKS := spring node fastapi
 sdk_suite = tests/python.sh sdks lint; tests/python.sh sdks pytest --quiet test_sources.py test_calls.py; \
 	$(MAKE) --no-print-directory --jobs 3 --output-sync $(SDK_LANGUAGES:%=sdk-scenarios-%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
+# Runs a command whose clocks differ as after a suspend of a day.
+AFTER_SUSPEND := unshare --map-root-user --time --boottime 86400
 # SHARE=K/N runs every Nth test, scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
@@ -194,6 +196,7 @@ test-programs: needs-sdks ## the commands, the Rust SDK, replicas in one process
 	$(BUILD)
 	COTERIE_THREADS=2 $(TEST) $(patsubst %,--test %,$(filter-out cluster,$(PROGRAM_TESTS)))
 	$(TEST) --lib --bins --exclude coterie-core
+	$(AFTER_SUSPEND) $(TEST) --lib --bins --exclude coterie-core the_clock_counts_suspends
 	$(TEST) --doc
 	target/debug/coterie demo
 
@@ -216,11 +219,13 @@ test-sim-short: needs-cargo ## one seed of each of the simulator's scenarios, an
 test-go: needs-cargo needs-go ## the Go SDK's linter, and its tests against real processes
 	$(BUILD)
 	$(call sdk_tests,go)
+	cd client/go && $(AFTER_SUSPEND) $(GO) test -race -count=1 -run ClockCountsSuspends .
 	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet ./...
 
 test-python: needs-cargo needs-python ## the same for Python, and the tests of tooz; installs its dependencies into target/python
 	$(BUILD)
 	$(call sdk_tests,python)
+	$(AFTER_SUSPEND) client/python/test.sh tests/test_clock.py
 	tests/python.sh tooz lint
 	tests/python.sh tooz pytest --check-counts
 

@@ -100,6 +100,14 @@ mod tests {
         assert!(!later.is_past() && later.remaining() <= Duration::from_secs(60) && later > now);
     }
 
+    /// `make test-programs` also runs this where the machine seems to have slept for a day.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_clock_counts_suspends() {
+        let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
+        assert!(Deadline(Duration::from_secs_f64(uptime.split(' ').next().unwrap().parse().unwrap())).is_past());
+    }
+
     #[test]
     fn calls_of_about_the_same_time_get_the_same_shorter_timeout() {
         let timeouts = [4_999, 4_900, 505, 50, 0].map(|left_ms| sidecar_timeout_ms(Duration::from_millis(left_ms)));

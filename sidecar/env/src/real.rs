@@ -119,6 +119,15 @@ fn fetch() -> [u8; BATCH_LEN * size_of::<u64>()] {
 mod tests {
     use super::*;
 
+    /// `make test-programs` also runs this where the machine seems to have slept for a day.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_clock_counts_suspends() {
+        let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
+        let seconds: u64 = uptime.split('.').next().unwrap().parse().unwrap();
+        assert!(real().clock.monotonic_ms() >= seconds * 1_000);
+    }
+
     #[test]
     fn clocks_advance_and_random_numbers_differ() {
         let env = real();
