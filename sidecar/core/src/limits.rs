@@ -370,8 +370,8 @@ pub const PRIMITIVES_KEPT: usize = 95_000;
 /// The stems, such as `job-` for `job-17`, that a partition group in memory remembers of names that lost their records. A new
 /// group or map with such a stem cannot choose its replication. Exceeded: no new one of that kind can.
 pub const STEMS_MAX: usize = 1_000;
-/// The replication settings that primitives of one partition group may use in addition to the group's own. Each adds as
-/// many partitions as the group has. Exceeded: `limit_reached`.
+/// The replication settings that primitives of one partition group may use in addition to the group's own, so 8 in all.
+/// Each adds as many partitions as the group has. Exceeded: `limit_reached`.
 pub const EXTRA_PARTITION_SETS_MAX: usize = 7;
 /// The lost data directories that are remembered for each member, so that none is mistaken for an empty one. Exceeded:
 /// the oldest is dropped.

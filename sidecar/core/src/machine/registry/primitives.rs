@@ -124,8 +124,8 @@ impl ClusterRegistry {
         }
         if group.extra_sets.len() >= EXTRA_PARTITION_SETS_MAX {
             let message = format!(
-                "primitives of partition group `{name}` use {EXTRA_PARTITION_SETS_MAX} replication settings besides the \
-                 group's own, which is the limit; ask for one of those"
+                "primitives of partition group `{name}` are replicated in {} ways, which is the limit; ask for one of those",
+                1 + EXTRA_PARTITION_SETS_MAX
             );
             return Err(limit_reached(message));
         }

@@ -360,7 +360,7 @@ fn the_replication_settings_of_a_partition_group_are_bounded() {
     }
 
     // The message also counts the partition group's own setting.
-    assert_limit_reached(&partition.rejected(with_backups(EXTRA_PARTITION_SETS_MAX + 1)), EXTRA_PARTITION_SETS_MAX);
+    assert_limit_reached(&partition.rejected(with_backups(EXTRA_PARTITION_SETS_MAX + 1)), 1 + EXTRA_PARTITION_SETS_MAX);
 }
 
 #[test]
