@@ -1,6 +1,8 @@
 //! Sends the calls of the generated clients as operations of `Operations.Stream`, each on its own stream. The responses
 //! must equal those of unary calls.
 
+use std::collections::HashMap;
+use std::sync::LazyLock;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -32,79 +34,17 @@ pub(super) enum Transport {
     Streamed(Channel),
 }
 
-/// Returns the field number of a method in `v1::Operation`.
-fn field(path: &str) -> Option<u32> {
-    let (service, method) = path.strip_prefix("/coterie.v1.")?.split_once('/')?;
-    Some(match (service, method) {
-        ("Maps", "Put") => 8,
-        ("Maps", "Get") => 9,
-        ("Maps", "Delete") => 10,
-        ("Maps", "List") => 11,
-        ("Maps", "Watch") => 12,
-        ("Maps", "Touch") => 57,
-        ("Maps", "Add") => 58,
-        ("Maps", "Transact") => 59,
-        ("Locks", "Acquire") => 13,
-        ("Locks", "Renew") => 14,
-        ("Locks", "Release") => 15,
-        ("Locks", "Get") => 16,
-        ("Groups", "Get") => 17,
-        ("Maps", "Drop") => 19,
-        ("Tasks", "Submit") => 20,
-        ("Tasks", "Wait") => 21,
-        ("Tasks", "Consume") => 22,
-        ("Tasks", "Ack") => 23,
-        ("Tasks", "Fail") => 24,
-        ("Tasks", "Requeue") => 25,
-        ("Tasks", "Extend") => 26,
-        ("Tasks", "Get") => 27,
-        ("Tasks", "ListDead") => 28,
-        ("Tasks", "Redrive") => 29,
-        ("Tasks", "Purge") => 30,
-        ("Tasks", "ListWaiting") => 51,
-        ("Tasks", "CancelTask") => 52,
-        ("Tasks", "PurgeWaiting") => 53,
-        ("Tasks", "SetSchedule") => 60,
-        ("Tasks", "DeleteSchedule") => 61,
-        ("Tasks", "ListSchedules") => 62,
-        ("Tasks", "Drain") => 63,
-        ("Tasks", "Start") => 64,
-        ("Tasks", "Heartbeat") => 65,
-        ("Maps", "TakePermits") => 66,
-        ("Maps", "WaitForNumber") => 67,
-        ("Groups", "WaitForMembers") => 68,
-        ("Messages", "Send") => 31,
-        ("Messages", "Receive") => 32,
-        ("Messages", "Reply") => 33,
-        ("Groups", "Create") => 34,
-        ("Groups", "List") => 35,
-        ("Groups", "Configure") => 36,
-        ("Groups", "Delete") => 37,
-        ("Groups", "Join") => 38,
-        ("Groups", "JoinStream") => 39,
-        ("Groups", "Renew") => 40,
-        ("Groups", "Leave") => 41,
-        ("Groups", "SetMetadata") => 42,
-        ("Groups", "StepDown") => 43,
-        ("Groups", "Release") => 44,
-        ("Groups", "Promote") => 45,
-        ("Groups", "Evict") => 46,
-        ("Groups", "SetCandidate") => 47,
-        ("Groups", "Watch") => 48,
-        ("Groups", "Self") => 49,
-        ("Groups", "TakeShards") => 70,
-        ("Groups", "SelfShards") => 71,
-        ("Groups", "ReleaseShards") => 72,
-        ("Groups", "GetShards") => 73,
-        ("Groups", "WatchShards") => 74,
-        ("Messages", "SendToOwner") => 75,
-        ("Tasks", "SubmitInSequence") => 76,
-        ("Groups", "FailShard") => 77,
-        ("Maps", "GetFenced") => 78,
-        ("Tasks", "ConfigureQueue") => 79,
-        _ => return None,
-    })
-}
+/// The field numbers in `v1::Operation`, by the gRPC path of the method that each field's comment names.
+static FIELDS: LazyLock<HashMap<String, u32>> = LazyLock::new(|| {
+    let lines: Vec<_> = include_str!("../../../../proto/coterie/v1/coterie.proto").lines().collect();
+    let field = |start: usize| {
+        let method = lines[start].split_once("// Calls `")?.1.split_once('`')?.0;
+        let number =
+            lines[start..].iter().find_map(|line| line.split_once(" = ")?.1.split_once(';')?.0.parse().ok())?;
+        Some((format!("/coterie.v1.{}", method.replace('.', "/")), number))
+    };
+    (0..lines.len()).filter_map(field).collect()
+});
 
 impl Service<http::Request<Body>> for Transport {
     type Response = http::Response<Body>;
@@ -119,8 +59,8 @@ impl Service<http::Request<Body>> for Transport {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match (self, field(request.uri().path())) {
-            (Self::Streamed(channel), Some(field)) => {
+        match (self, FIELDS.get(request.uri().path())) {
+            (Self::Streamed(channel), Some(&field)) => {
                 let response = send_as_operation(channel.clone(), field, request);
                 Box::pin(async move { Ok(response.await.unwrap_or_else(Status::into_http)) })
             }
@@ -202,4 +142,18 @@ fn content(result: v1::Result) -> Result<Bytes, Status> {
         decode_varint(&mut encoded).expect(what);
     }
     Ok(encoded)
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_proto::reflect::Reflect as _;
+
+    use super::*;
+
+    #[test]
+    fn every_operation_except_a_cancellation_is_found_by_its_path() {
+        let others = ["id", "timeout_ms", "client_id", "request_id", "traceparent", "cancel"];
+        assert_eq!(FIELDS.len(), v1::Operation::default().descriptor().fields.len() - others.len());
+        assert_eq!([FIELDS["/coterie.v1.Maps/Put"], FIELDS["/coterie.v1.Groups/JoinStream"]], [8, 39]);
+    }
 }

@@ -229,7 +229,7 @@ fn a_deletion_whose_client_has_resolved_two_dots_leaves_the_map_and_the_group() 
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 66] = [
+const PATHS: &[&str] = &[
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
@@ -305,9 +305,9 @@ fn http_describes_itself_as_openapi() {
         assert_eq!(status, 200);
         assert!(document["openapi"].as_str().is_some_and(|version| version.starts_with('3')), "{document}");
         let known: BTreeSet<&str> = document["paths"].as_object().expect("paths").keys().map(String::as_str).collect();
-        assert_eq!(known, BTreeSet::from(PATHS));
+        assert_eq!(known, PATHS.iter().copied().collect());
         // Every path is routed: an unsupported method returns 405, not 404.
-        for path in PATHS {
+        for &path in PATHS {
             let names = [
                 ("{group}", "g"),
                 ("{member}", "7"),
