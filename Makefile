@@ -75,7 +75,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-compare bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-neighbour test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-compare bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-frameworks test-controller test-openapi test-sim sim sim-mutants sim-porcupine chaos test-neighbour test-upgrade test-released fuzz lint fmt deny generate generate-wire image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-postgresql needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
 	patroni test-patroni test-soak-checks soak test-release search test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
@@ -371,14 +371,16 @@ advisories: needs-cargo ## known vulnerabilities of the dependencies; downloads 
 	@$(CARGO) deny --version >/dev/null 2>&1 || { echo 'cargo-deny is missing: cargo install --locked cargo-deny' >&2; exit 1; }
 	$(CARGO) deny check advisories
 
-generate: needs-cargo ## regenerate the CRDs, the OpenAPI document, the reference pages and the SDKs' wire code
+generate-wire: needs-cargo ## regenerate only what follows from the .proto files: the wire code and the SDKs' tables of methods
 	UPDATE=1 $(TEST) --quiet --test generated
+	client/go/generate.sh
+	client/python/generate.sh
+
+generate: generate-wire ## regenerate the CRDs, the OpenAPI document, the reference pages and the SDKs' wire code
 	$(BUILD)
 	target/debug/coterie-operator crds --write
 	UPDATE=1 $(TEST) --quiet --test reference
-	UPDATE=1 $(TEST) --quiet --lib -- reference openapi
-	client/go/generate.sh
-	client/python/generate.sh
+	UPDATE=1 $(TEST) --lib -- --quiet reference openapi
 
 image: ## build the container image with docker or buildah: make image IMAGE=registry/coterie:TAG
 	@if command -v docker >/dev/null; then docker build --build-arg "PGO=$(PGO)" --tag "$(IMAGE)" .; \

@@ -1,7 +1,7 @@
 //! Replays `http_recording.txt` against a cluster of one, and compares every response with the recorded one.
 //!
 //! The recording fixes the HTTP API's fields, types, values and their order. To extend it, add steps and run
-//! `UPDATE=1 cargo test -p coterie-sidecar --test http_recording`; then review the diff. With `RECORD_PORT=7300`, the
+//! `UPDATE=1 cargo test --workspace --test http_recording`; then review the diff. With `RECORD_PORT=7300`, the
 //! steps run against the fresh sidecar on that port, such as an older release, instead of one in this process.
 //!
 //! | line | meaning |

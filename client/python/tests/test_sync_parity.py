@@ -49,6 +49,7 @@ def test_the_sync_api_lacks_nothing(name: str) -> None:
         assert parameters(ours) == parameters(theirs)
         return
     for member in members(theirs):
+        assert hasattr(ours, RENAMED.get(member, member)), f"add {name}.{member} in src/coterie/sync"
         counterpart = getattr(ours, RENAMED.get(member, member))
         if callable(original := getattr(theirs, member, None)):
             assert parameters(counterpart) == parameters(original), member

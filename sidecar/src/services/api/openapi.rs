@@ -1,7 +1,7 @@
 //! Generates `sidecar/openapi.json` from the table of routes and from `coterie.proto` with its comments.
 //!
 //! Only tests compile this module; the sidecar serves the committed file. To rewrite the file, run
-//! `UPDATE=1 cargo test -p coterie-sidecar --lib openapi`.
+//! `UPDATE=1 cargo test --workspace --lib openapi`.
 
 use serde_json::{Value, json};
 
@@ -210,7 +210,7 @@ fn the_committed_document_is_fresh() {
         std::fs::write(path, &generated).unwrap();
     }
     let is_fresh = std::fs::read_to_string(path).unwrap() == generated;
-    assert!(is_fresh, "sidecar/openapi.json is stale; run `UPDATE=1 cargo test -p coterie-sidecar --lib openapi`");
+    assert!(is_fresh, "sidecar/openapi.json is stale; run `UPDATE=1 cargo test --workspace --lib openapi`");
 }
 
 #[test]
