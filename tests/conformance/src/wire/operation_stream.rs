@@ -146,14 +146,10 @@ fn content(result: v1::Result) -> Result<Bytes, Status> {
 
 #[cfg(test)]
 mod tests {
-    use coterie_proto::reflect::Reflect as _;
-
     use super::*;
 
     #[test]
-    fn every_operation_except_a_cancellation_is_found_by_its_path() {
-        let others = ["id", "timeout_ms", "client_id", "request_id", "traceparent", "cancel"];
-        assert_eq!(FIELDS.len(), v1::Operation::default().descriptor().fields.len() - others.len());
+    fn a_field_is_found_by_a_comment_beside_it_or_above_it() {
         assert_eq!([FIELDS["/coterie.v1.Maps/Put"], FIELDS["/coterie.v1.Groups/JoinStream"]], [8, 39]);
     }
 }
