@@ -176,13 +176,8 @@ pub(crate) fn wait_problem(
 
 /// Returns the messages of the operator's events that match a field selector.
 pub(crate) fn events(context: &Context<'_>, fields: &str) -> Result<Vec<String>> {
-    let events = context.kube.json(&[
-        "get",
-        "events",
-        &format!("--field-selector=reportingComponent=coterie-operator,{fields}"),
-    ])?;
-    let events = events["items"].as_array().into_iter().flatten();
-    Ok(events.filter_map(|event| event["message"].as_str()).map(str::to_owned).collect())
+    let events = context.kube.events(&format!("reportingComponent=coterie-operator,{fields}"))?;
+    Ok(events.iter().filter_map(|event| event["message"].as_str()).map(str::to_owned).collect())
 }
 
 /// Returns the ID of a pod's container, which may be a native sidecar.

@@ -9,7 +9,8 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 /// Drives the connections of all clients.
-static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("this process can start threads"));
+pub(crate) static RUNTIME: LazyLock<Runtime> =
+    LazyLock::new(|| Runtime::new().expect("this process can start threads"));
 
 /// An HTTP response.
 #[derive(Debug)]

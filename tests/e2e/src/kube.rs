@@ -3,20 +3,24 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use crate::fixture::READY_TIMEOUT;
+use crate::objects::Objects;
 use crate::poll;
 use crate::process;
 
 /// kubectl for one cluster and a default namespace.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Kubectl {
     program: PathBuf,
     kubeconfig: PathBuf,
+    objects: Arc<Objects>,
     namespace: String,
 }
 
@@ -37,8 +41,20 @@ pub(crate) struct Pod {
 
 impl Kubectl {
     /// Uses the kubectl at `program` for the cluster of `kubeconfig`.
-    pub(crate) fn new(program: &Path, kubeconfig: &Path) -> Self {
-        Self { program: program.to_owned(), kubeconfig: kubeconfig.to_owned(), namespace: "default".to_owned() }
+    pub(crate) fn new(program: PathBuf, kubeconfig: PathBuf) -> Result<Self> {
+        let objects =
+            Arc::new(Objects::connect(&kubeconfig).with_context(|| format!("read {}", kubeconfig.display()))?);
+        Ok(Self { program, kubeconfig, objects, namespace: "default".to_owned() })
+    }
+
+    /// Returns the path of kubectl.
+    pub(crate) fn program(&self) -> &Path {
+        &self.program
+    }
+
+    /// Returns the path of the cluster's kubeconfig.
+    pub(crate) fn kubeconfig(&self) -> &Path {
+        &self.kubeconfig
     }
 
     /// Returns a copy for another namespace.
@@ -101,16 +117,19 @@ impl Kubectl {
 
     /// Returns one object. Fails if it does not exist.
     pub(crate) fn get(&self, kind: &str, name: &str) -> Result<Value> {
-        self.json(&["get", kind, name])
+        self.objects.get(&self.namespace, kind, name)?.with_context(|| format!("there is no {kind} {name}"))
     }
 
-    /// Lists the objects of a kind that match a selector such as `a=b,c=d`. An empty selector matches all.
-    pub(crate) fn list(&self, kind: &str, labels: &str) -> Result<Vec<Value>> {
-        let mut list = self.json(&["get", kind, "-l", labels])?;
-        match list["items"].take() {
-            Value::Array(items) => Ok(items),
-            other => bail!("kubectl get {kind} gave no list: {other}"),
-        }
+    /// Lists the objects of kinds such as `jobs,pods` that match a selector such as `a=b,c=d`. An empty selector matches all.
+    pub(crate) fn list(&self, kinds: &str, labels: &str) -> Result<Vec<Value>> {
+        let selectors = ListParams::default().labels(labels);
+        let lists = kinds.split(',').map(|kind| self.objects.list(&self.namespace, kind, &selectors));
+        Ok(lists.collect::<Result<Vec<_>>>()?.concat())
+    }
+
+    /// Lists the events that match a field selector.
+    pub(crate) fn events(&self, fields: &str) -> Result<Vec<Value>> {
+        self.objects.list(&self.namespace, "events", &ListParams::default().fields(fields))
     }
 
     /// Lists the pods that match a selector.
@@ -174,9 +193,7 @@ impl Kubectl {
     pub(crate) fn wait_event(&self, object: (&str, &str), reason: &str, timeout: Duration) -> Result<String> {
         let (kind, name) = object;
         poll::until(&format!("event {reason} about {kind} {name}"), timeout, || {
-            let about = format!("involvedObject.kind={kind},involvedObject.name={name}");
-            let events = self.json(&["get", "events", "--field-selector", &about])?;
-            let events = events["items"].as_array().cloned().unwrap_or_default();
+            let events = self.events(&format!("involvedObject.kind={kind},involvedObject.name={name}"))?;
             let found = events
                 .iter()
                 .find(|e| e["reason"] == reason)
@@ -190,12 +207,9 @@ impl Kubectl {
     /// Waits until the object is deleted.
     pub(crate) fn wait_gone(&self, kind: &str, name: &str, timeout: Duration) -> Result<()> {
         poll::until(&format!("{kind} {name} to be gone"), timeout, || {
-            match self.run(&["get", kind, name, "--ignore-not-found", "-o", "name"])?.trim() {
-                "" => Ok(()),
-                _ => Err(anyhow!(
-                    "it still exists, with the finalizers {}",
-                    self.get(kind, name).map_or(Value::Null, |o| o["metadata"]["finalizers"].clone())
-                )),
+            match self.objects.get(&self.namespace, kind, name)? {
+                None => Ok(()),
+                Some(object) => bail!("it still exists, with the finalizers {}", object["metadata"]["finalizers"]),
             }
         })
     }

@@ -15,6 +15,7 @@ mod kube;
 mod logs;
 mod manifests;
 mod object_storage;
+mod objects;
 mod output;
 mod page;
 mod poll;

@@ -35,8 +35,7 @@ const VOLUMES_MIN: usize = 9 * crate::JOBS_MAX as usize;
 
 /// A running Kubernetes cluster.
 pub(crate) struct Environment {
-    kubeconfig: PathBuf,
-    kubectl: PathBuf,
+    kubectl: Kubectl,
     helm: PathBuf,
     provider: Provider,
     watchdog: Option<Watchdog>,
@@ -123,24 +122,19 @@ impl Environment {
         let (kubectl, helm) = (require_program("kubectl")?, require_program("helm")?);
         let watchdog = if keep { None } else { Some(Watchdog::start(&kind.down_command())?) };
         kind.up().context("start a kind cluster")?;
-        Ok(Self { kubeconfig: kind::kubeconfig(), kubectl, helm, provider: Provider::Kind(kind), watchdog })
+        Ok(Self { kubectl: Kubectl::new(kubectl, kind::kubeconfig())?, helm, provider: Provider::Kind(kind), watchdog })
     }
 
     fn local(kubeconfig: PathBuf, watchdog: Option<Watchdog>) -> Result<Self> {
         let bin = local::bin()?;
-        Ok(Self {
-            kubeconfig,
-            kubectl: bin.join("kubectl"),
-            helm: bin.join("helm"),
-            provider: Provider::Local,
-            watchdog,
-        })
+        let kubectl = Kubectl::new(bin.join("kubectl"), kubeconfig)?;
+        Ok(Self { kubectl, helm: bin.join("helm"), provider: Provider::Local, watchdog })
     }
 
     fn external(kubeconfig: PathBuf, keep: bool) -> Result<Self> {
         let (kubectl, helm) = (require_program("kubectl")?, require_program("helm")?);
         let watchdog = if keep { None } else { Some(Watchdog::start(&cleanup_command(&kubeconfig))?) };
-        Ok(Self { kubeconfig, kubectl, helm, provider: Provider::External, watchdog })
+        Ok(Self { kubectl: Kubectl::new(kubectl, kubeconfig)?, helm, provider: Provider::External, watchdog })
     }
 
     /// Describes the cluster in one line.
@@ -150,23 +144,23 @@ impl Environment {
             Provider::Kind(_) => "kind",
             Provider::Local => "tests/kube",
         };
-        format!("{kind}, KUBECONFIG={}", self.kubeconfig.display())
+        format!("{kind}, KUBECONFIG={}", self.kubeconfig().display())
     }
 
     /// Returns kubectl for the cluster.
     pub(crate) fn kubectl(&self) -> Kubectl {
-        Kubectl::new(&self.kubectl, &self.kubeconfig)
+        self.kubectl.clone()
     }
 
     /// Returns the path of the cluster's kubeconfig.
     pub(crate) fn kubeconfig(&self) -> &Path {
-        &self.kubeconfig
+        self.kubectl.kubeconfig()
     }
 
     /// Returns helm for the cluster.
     pub(crate) fn helm(&self) -> Command {
         let mut command = Command::new(&self.helm);
-        command.arg("--kubeconfig").arg(&self.kubeconfig);
+        command.arg("--kubeconfig").arg(self.kubeconfig());
         command
     }
 
@@ -182,7 +176,7 @@ impl Environment {
             helm() { command "$HELM" "$@"; }"#;
         let mut command = Command::new("bash");
         command.args(["-euc", &format!("{tools}\n{script}")]).env("HELM_NAMESPACE", namespace);
-        command.envs([("KUBECONFIG", &self.kubeconfig), ("KUBECTL", &self.kubectl), ("HELM", &self.helm)]);
+        command.envs([("KUBECONFIG", self.kubeconfig()), ("KUBECTL", self.kubectl.program()), ("HELM", &self.helm)]);
         command.env("PLUGINS", plugin_directory());
         command
     }

@@ -25,14 +25,14 @@ pub(super) fn helm_upgrade_and_uninstall_keep_crds(context: &Context<'_>) -> Res
     }
     context.installation.install(&["resources.requests.cpu=11m"])?;
     for crd in CRDS {
-        let names = context.kube.get("crd", crd)?["spec"]["names"]["shortNames"].to_string();
+        let names = context.kube.get("customresourcedefinition", crd)?["spec"]["names"]["shortNames"].to_string();
         ensure!(!names.contains("old"), "helm upgrade left {crd} as it was: {names}");
     }
     context.step("helm upgrade brought the CRDs up to date");
 
     context.installation.uninstall()?;
     for crd in CRDS {
-        context.kube.get("crd", crd).context("helm uninstall must keep the CRDs")?;
+        context.kube.get("customresourcedefinition", crd).context("helm uninstall must keep the CRDs")?;
     }
     context.kube.get(CLUSTERS, CLUSTER).context("helm uninstall must keep the Clusters")?;
     let kept = fixture.pods()?;
