@@ -17,8 +17,8 @@ use crate::{RunOptions, diagnose, kube, output, poll};
 
 /// The longest scenario that runs although `--seconds` leaves no time for any.
 const SHORT_SCENARIO_S: u64 = 90;
-/// The interval between two checks of a scenario that runs beside others. Most checks start kubectl, and at the usual
-/// interval three scenarios would take the CPUs from their pods.
+/// The interval between two checks of a scenario that runs beside others. Many checks start a program, and at the usual
+/// interval several scenarios would take the CPUs from their pods.
 const SHARED_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// As much as the main thread has, on which the other scenarios run.
 const STACK_BYTES: usize = 8 << 20;
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(batches.concat().len(), SCENARIOS.len());
         assert!(batches.iter().all(|batch| batch.len() == 1 || batch.iter().all(|scenario| scenario.shared)));
         assert_eq!(batches[0][0].needs, Needs::NoOperator);
-        assert_eq!(batches[1][0].name, "certificates_rotate_under_load");
+        assert_eq!(batches[1][0].name, "patroni");
         assert_eq!(batches[batches.len() - 1][0].name, "rights_are_needed");
     }
 }

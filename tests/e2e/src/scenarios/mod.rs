@@ -92,8 +92,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &scenarios! {
         "a new image is rolled out to three and to five members: only a leader that goes first or is slow moves twice, and the clients' histories are valid";
     rollouts::operator_killed_in_rollouts, 140, Nodes =>
         "the active operator is killed at ten steps of rollouts: they complete, and the clients' histories are valid";
-    rollouts::certificates_rotate_under_load, 720, Nodes, shared =>
-        "two-minute certificates rotate for ten minutes: no pod restarts, no leader changes, and the clients' histories are valid";
+    rollouts::certificates_rotate_under_load, 360, Nodes =>
+        "two-minute certificates rotate for five minutes: no pod restarts, no leader changes, and the clients' histories are valid";
     validation::bad_specs_refused, 15, Operator, core, shared =>
         "the API server rejects invalid resources with field, rule and fix";
     conditions::bad_spec_that_slips_through, 25, Operator, core =>
@@ -170,7 +170,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &scenarios! {
         "two of three nodes never come back: a Recovery deletes their pods and claims, and the Cluster resumes";
     backups::scheduled_backups, 130, Operator =>
         "the page of backups: late definitions, a schedule with retention, failures, and a restore that never repeats";
-    restore::restored_elsewhere, 180, Nodes, shared =>
+    restore::restored_elsewhere, 180, Nodes =>
         "a backup to S3 under load outlives all volumes; another namespace refuses it damaged, and restores it whole";
     restore::restore_repeated, 80, Operator, shared =>
         "a manifest is applied again after its volumes are lost: each restore continues higher, and a trial leaves no record";

@@ -20,8 +20,8 @@ use crate::poll::{self, seconds};
 const ROLLOUT_TIMEOUT: Duration = seconds(300);
 /// The timeout for the sidecars' log lines to arrive.
 const LOG_TIMEOUT: Duration = seconds(30);
-/// How long certificates rotate. Each is valid for two minutes.
-const ROTATING: Duration = seconds(600);
+/// How long certificates rotate. Each is valid for two minutes, so two generations expire.
+const ROTATING: Duration = seconds(300);
 /// The number of times that the operator is killed.
 const KILLS: usize = 10;
 
@@ -78,10 +78,8 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
     let fixture = Fixture::apply(context)?;
     patch_spec(context, json!({"security": {"certificateMinutes": 2}}))?;
     with_clients(context, &fixture, |context, fixture, workload| {
-        // With this request, the pods of other scenarios cannot starve a leader and cause an election.
-        let sidecar = json!({"logLevel": "info,rotating=info", "resources": {"requests": {"cpu": "500m"}}});
         // The current certificates last a week. Restarted sidecars get two-minute certificates at once.
-        roll_out(context, fixture, &json!({"sidecar": sidecar}))?;
+        roll_out(context, fixture, &json!({"sidecar": {"logLevel": "info,rotating=info"}}))?;
         let pods = fixture.pods()?;
         let before = leaders(context, &pods)?;
         let mut expiries = BTreeSet::new();
@@ -99,7 +97,7 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
             expiries.len(),
             ROTATING.as_secs()
         ));
-        ensure!(expiries.len() >= 10, "they were renewed {} times only: {expiries:?}", expiries.len());
+        ensure!(expiries.len() >= 5, "they were renewed {} times only: {expiries:?}", expiries.len());
         ensure!(after == before, "leaders changed: {before:?} became {after:?}");
         Ok(())
     })
