@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 
 thread_local! {
     /// The interval between two checks.
-    static INTERVAL: Cell<Duration> = const { Cell::new(Duration::from_millis(100)) };
+    static INTERVAL: Cell<Duration> = const { Cell::new(Duration::from_millis(200)) };
 }
 
 /// Sets the interval between two checks of this thread.

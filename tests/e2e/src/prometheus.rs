@@ -35,7 +35,7 @@ pub(crate) fn install_definitions(context: &Context<'_>) -> Result<()> {
             format!("{}/example/prometheus-operator-crd/monitoring.coreos.com_{kind}.yaml", text(&module["Dir"]));
         context.kube.run(&["apply", "--server-side", "-f", &file])?;
         context.kube.wait_condition(
-            ("crd", &format!("{kind}.monitoring.coreos.com")),
+            ("customresourcedefinition", &format!("{kind}.monitoring.coreos.com")),
             "Established",
             "True",
             seconds(30),

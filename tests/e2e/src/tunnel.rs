@@ -14,7 +14,7 @@ use crate::fixture::container_in;
 use crate::kube::Kubectl;
 use crate::manifests::CONTAINER;
 
-/// The backoff before a missing pod is looked up again. Each kubectl call costs CPU that the cluster needs.
+/// The backoff before a missing pod is looked up again. Each lookup costs CPU that the cluster needs.
 const LOOKUP_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A local port that forwards to an address inside a pod. It follows the pod's name when the pod is replaced.

@@ -1,6 +1,7 @@
 //! The operator reports what it cannot do as a condition and an event.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::manual::ensure_shows;
@@ -32,9 +33,13 @@ pub(super) fn no_default_storage_class(context: &Context<'_>) -> Result<()> {
     set("true")?;
     ensure_shows(&reported?, &["storageClassName"])?;
 
-    // The scheduler may retry a pod before its cache has the claim's class, and then retries only after five minutes
-    // (https://github.com/kubernetes/kubernetes/issues/93552).
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", seconds(330) + READY_TIMEOUT).map(drop)
+    // The scheduler may retry a pod before its cache has the claim's class. It then retries after five minutes, or when the
+    // claim changes (https://github.com/kubernetes/kubernetes/issues/93552).
+    poll::until("the Cluster to be ready", READY_TIMEOUT, || {
+        let touched = format!("e2e.coterie.dev/touched={}", Timestamp::now());
+        context.kube.run(&["annotate", "persistentvolumeclaims", "--all", "--overwrite", &touched])?;
+        context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", seconds(5)).map(drop)
+    })
 }
 
 pub(super) fn bad_spec_that_slips_through(context: &Context<'_>) -> Result<()> {
