@@ -132,7 +132,9 @@ bench-scale: needs-cargo ## the cost of joins, lock names, entries and sequences
 	$(with_sidecar) $(RUN_BENCH) --example scale -- --sidecar "$$sidecar" $(or $(SCALE),joins)
 
 bench-fleet: needs-cargo ## what 1,000 and 10,000 client sidecars cost: make bench-fleet FLEET='processes --processes 300'
+ifneq ($(FLEET),unused-names)
 	$(CARGO) build --release --package coterie-pods
+endif
 	$(CARGO) build --workspace --example fleet
 	$(with_sidecar) target/debug/examples/fleet --sidecar "$$sidecar" $(FLEET)
 
@@ -397,7 +399,7 @@ version: needs-cargo ## set the version in Cargo.toml and in all its copies: mak
 	CARGO="$(CARGO)" release/version.sh "$(VERSION)"
 
 test-install: needs-go dist ## install target/dist in every documented way, and elect a leader with each: make test-install CASES=python
-	tests/install/run.sh $(CASES)
+	COTERIE_ARCHES="$(ARCHES)" tests/install/run.sh $(CASES)
 
 test-install-short: needs-cargo needs-go ## the same with the debug programs, and without the cases that compile Rust, arm64 and Kubernetes
 	$(BUILD)

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The forms in which `.ci/run` runs each suite, and the table of results that it shares with `tests/release.sh`.
+# The forms in which `.ci/run` runs each suite, and the background jobs and the table that it shares with `tests/release.sh`.
 
 values() { sed -n "s/^$1 := //p" Makefile; } # values VARIABLE: a list of the Makefile
 
@@ -60,6 +60,27 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   $1 8 'all released interfaces' make test-released
 }
 
+declare -A jobs=()
+logs='' last_job=''
+
+# Tests wait much of the time. A background job uses only the CPU and disk that they leave. Linux shares the CPU between
+# sessions and cgroups before it looks at a process's priority, so the job has its own session, of the lowest weight.
+# Jobs run one after the other, in the order of their start. Their output goes to the directory `logs`.
+background() { # background NAME SCRIPT
+  setsid --wait bash -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null
+    [ -z "$1" ] || tail --pid "$1" --follow /dev/null
+    exec chrt --idle 0 ionice --class idle bash -ec "$0"' "$2" "$last_job" </dev/null >"$logs/$1" 2>&1 &
+  jobs[$1]=$! last_job=$!
+}
+
+foreground() { # foreground NAME: waits for a background job, and prints its output
+  wait "${jobs[$1]}"; local code=$?
+  unset "jobs[$1]"; cat "$logs/$1"
+  return $code
+}
+
+stop_background() { kill -- "${jobs[@]/#/-}" 2>/dev/null; }
+
 rows=()
 SKIPPED='^(ShellCheck|actionlint|deny|Kubernetes): SKIPPED|^(install: )?[0-9]+ passed, [0-9]+ failed, [1-9][0-9]* skipped'
 
@@ -68,9 +89,9 @@ run_suite() { # run_suite LOG NAME COMMAND…
   local log=$1 name=$2 began=$SECONDS result=passed code; shift 2
   printf '\n##### %s: %s\n' "$name" "$*"
 
-  # Outside a pipeline, the command may change this shell's variables.
+  # Outside a pipeline, the command may change this shell's variables. After an interrupt, the table is printed through `tee` too.
   local output printer
-  exec {output}> >(tee "$log"); printer=$!
+  exec {output}> >(trap '' INT TERM; exec tee "$log"); printer=$!
   "$@" >&$output 2>&1 {output}>&-; code=$?
   exec {output}>&-
   # A daemon that the command has left behind may keep the output open.

@@ -4,14 +4,15 @@
 #
 #   tests/install/run.sh [--short | CASE…]    default: every case
 #
-# COTERIE_DIST  the directory of the release (default target/dist)
+# COTERIE_DIST    the directory of the release (default target/dist)
+# COTERIE_ARCHES  the architectures that it was built for (default: both)
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../../release/common.sh"
 
 short=(files installer macos archive python patroni go java typescript crates image chart kind)
 all=("${short[@]}" rust cargo-install krew kubernetes)
 # On arm64, the other cases run these programs.
-[ "$host_arch" = arm64 ] || all+=(arm64)
+[[ $host_arch = arm64 || ${COTERIE_ARCHES:-arm64} != *arm64* ]] || all+=(arm64)
 case ${1:-} in
   '') set -- "${all[@]}" ;;
   --short) set -- "${short[@]}" ;;
